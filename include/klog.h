@@ -743,6 +743,9 @@ klog_status klog_store_ack(klog_store store,
  * letter, and may be empty. delay_ms is for KLOG_NACK_POSTPONE, and otherwise 0. Returns KLOG_ERR_NOT_HELD if the
  * attempt has already ended.
  *
+ * After a write of the job has failed for lack of space, postpone it with a delay_ms of -1 and the error's text as the
+ * reason. The store then chooses the delay, warns, and reports the group as blocked.
+ *
  * A rejected job, or one without a further attempt, becomes a dead letter in the topic TOPIC.dead.GROUP. It has the
  * additional headers klog.topic, klog.partition, klog.offset, klog.attempts and klog.error.
  *
@@ -2276,6 +2279,9 @@ typedef struct {
  * handler can stop. revoked receives 1 or 0. It is 0 once the worker has answered the job, from a second before its time
  * limit on, and if the owner runs klog 0.5.0 or earlier.
  *
+ * From the time limit on, pass KLOG_CALL_IN_HANDLER. revoked is then 1 once the attempt is over for any reason. That may be
+ * later than by the caller's clock, because the time in which the owner could not answer does not count.
+ *
  * Thread class T0 (thread-safe), cost class C4 (may wait). delivery is required; call, revoked and err are nullable.
  */
 KLOG_NODISCARD
@@ -2484,7 +2490,8 @@ klog_status klog_store_delete_group(klog_store store,
 
 /**
  * Call: the caller is running a job, so its write may use the handlers' share of a full store. If only the waiting jobs could free
- * space, it fails with KLOG_ERR_LOG_FULL after 5 seconds; postpone the job then. Prefer KLOG_CALL_FOR_JOB. Other calls ignore it.
+ * space, it fails with KLOG_ERR_LOG_FULL after 5 seconds; postpone the job then. Prefer KLOG_CALL_FOR_JOB. Other calls
+ * ignore it, except klog_store_is_revoked.
  */
 #define KLOG_CALL_IN_HANDLER 2
 

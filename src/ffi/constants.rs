@@ -215,7 +215,8 @@ pub const KLOG_STORE_EVENTS: u32 = 16;
 /// It needs KLOG_STORE_EVENTS, and has no effect with a timeout of 0.
 pub const KLOG_CALL_NOTIFY: u32 = 1;
 /// Call: the caller is running a job, so its write may use the handlers' share of a full store. If only the waiting jobs could free
-/// space, it fails with KLOG_ERR_LOG_FULL after 5 seconds; postpone the job then. Prefer KLOG_CALL_FOR_JOB. Other calls ignore it.
+/// space, it fails with KLOG_ERR_LOG_FULL after 5 seconds; postpone the job then. Prefer KLOG_CALL_FOR_JOB. Other calls
+/// ignore it, except klog_store_is_revoked.
 pub const KLOG_CALL_IN_HANDLER: u32 = 2;
 /// Call: the caller keeps the records of klog_subscription_receive for later. It gets one at a time from a topic with a maximum
 /// age, so that none expires in its buffer. Other calls ignore it.

@@ -209,4 +209,7 @@ pub enum Nack {
     Reject(String),
     /// The record is delivered again after this time, and the attempt does not count.
     Postpone(Duration),
+    /// For `work` in each language: the handler has failed for lack of space, with this error.
+    #[doc(hidden)]
+    AwaitSpace(String),
 }

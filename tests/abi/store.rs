@@ -281,7 +281,19 @@ fn invalid_values_are_named_and_leave_the_job_held() {
             klog_store_ack(store, &message().delivery, null(), e)
         });
         invalid("how", &|e| nack(9, 0, e));
-        invalid("delay", &|e| nack(KLOG_NACK_POSTPONE, -1, e));
+        invalid("delay", &|e| nack(KLOG_NACK_POSTPONE, -2, e));
+        invalid("delay", &|e| {
+            klog_store_nack(
+                store,
+                &raw const job,
+                KLOG_NACK_POSTPONE,
+                -1,
+                MAIL,
+                0,
+                null(),
+                e,
+            )
+        });
         assert!(status(store).contains("group\tjobs\tmail\t1\t1\t0\t1\t0\t0\t"));
         ok(|e| nack(KLOG_NACK_REJECT, 0, e));
         let mut count = 0;

@@ -1,17 +1,19 @@
-//! Holds a sync of a simulated disk, so that other calls meet it.
+//! Holds a sync of a simulated disk, so that other calls meet it, or lets time pass in a write.
 
 use std::path::Path;
 use std::sync::mpsc;
-use std::sync::{Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex};
 
 use klog::io::{FileOperation, FileWatch};
 
+use crate::setup::SimClock;
 use crate::support::asleep::{sleeps, thread_id};
 
 #[derive(Debug, Default)]
 pub(crate) struct SyncGate {
     state: Mutex<State>,
     opened: Condvar,
+    stall: Mutex<Option<(Arc<SimClock>, i64)>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -25,6 +27,11 @@ enum State {
 
 impl FileWatch for SyncGate {
     fn before(&self, operation: FileOperation, _: &Path) -> klog::Result<()> {
+        if matches!(operation, FileOperation::Write | FileOperation::Sync)
+            && let Some((clock, ms)) = self.stall.lock().unwrap().take()
+        {
+            clock.advance(ms);
+        }
         let mut state = self.state.lock().unwrap();
         if operation == FileOperation::Sync && *state == State::Closed {
             *state = State::Holding;
@@ -76,6 +83,11 @@ impl SyncGate {
             let outcomes = threads.into_iter().map(|thread| thread.join().unwrap());
             outcomes.collect()
         })
+    }
+
+    /// Lets the next write or sync take so long.
+    pub(crate) fn stall_next_change(&self, clock: &Arc<SimClock>, ms: i64) {
+        *self.stall.lock().unwrap() = Some((Arc::clone(clock), ms));
     }
 
     pub(crate) fn is_holding(&self) -> bool {

@@ -319,6 +319,9 @@ pub extern "C" fn klog_store_ack_many(
 /// letter, and may be empty. delay_ms is for KLOG_NACK_POSTPONE, and otherwise 0. Returns KLOG_ERR_NOT_HELD if the
 /// attempt has already ended.
 ///
+/// After a write of the job has failed for lack of space, postpone it with a delay_ms of -1 and the error's text as the
+/// reason. The store then chooses the delay, warns, and reports the group as blocked.
+///
 /// A rejected job, or one without a further attempt, becomes a dead letter in the topic TOPIC.dead.GROUP. It has the
 /// additional headers klog.topic, klog.partition, klog.offset, klog.attempts and klog.error.
 ///
@@ -351,6 +354,7 @@ pub extern "C" fn klog_store_nack(
                 (KLOG_NACK_SPARE, 0) => {
                     return store.spare_attempt(records::token(delivery)?, patience);
                 }
+                (KLOG_NACK_POSTPONE, -1) if !reason.is_empty() => Nack::AwaitSpace(reason),
                 (KLOG_NACK_POSTPONE, _) => Nack::Postpone(duration(delay_ms, "the delay")?),
                 _ => {
                     return Err(Error::invalid_argument(format!(
@@ -367,6 +371,9 @@ pub extern "C" fn klog_store_nack(
 /// handler can stop. revoked receives 1 or 0. It is 0 once the worker has answered the job, from a second before its time
 /// limit on, and if the owner runs klog 0.5.0 or earlier.
 ///
+/// From the time limit on, pass KLOG_CALL_IN_HANDLER. revoked is then 1 once the attempt is over for any reason. That may be
+/// later than by the caller's clock, because the time in which the owner could not answer does not count.
+///
 /// Thread class T0 (thread-safe), cost class C4 (may wait). delivery is required; call, revoked and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
@@ -380,7 +387,12 @@ pub extern "C" fn klog_store_is_revoked(
     guard("klog_store_is_revoked", err, |_| {
         with_store(store, call, |store, patience| {
             give(revoked, "revoked", || {
-                store.is_revoked(records::token(delivery)?, patience)
+                let token = records::token(delivery)?;
+                if patience.is_in_handler() {
+                    store.has_ended(token, patience)
+                } else {
+                    store.is_revoked(token, patience)
+                }
             })
         })
     })

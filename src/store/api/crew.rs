@@ -1,7 +1,7 @@
 //! The threads of one call of [`Topic::work`](super::Topic::work).
 //!
 //! Each *worker* receives a job and runs the handler itself. A *supervisor* watches them, and replaces a worker whose handler has not
-//! returned a second after its job was lost: because the time limit has passed, or because an operator has *revoked* the job by
+//! returned a second after its job was lost: because the owner has found that its time limit has passed, or because an operator has *revoked* the job by
 //! retrying or discarding it. The replaced worker's thread ends when its handler returns.
 
 use std::cell::RefCell;
@@ -21,8 +21,8 @@ use crate::store::{Delivery, Nack, Position, Token};
 const HUNG_AFTER: Duration = Duration::from_secs(1);
 /// How often the supervisor asks whether the jobs that have run for this long were revoked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// How often it looks for the stop, if that must reach the owner before a time limit passes.
-const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// With a time limit: how often it asks about the jobs that are overdue, and looks for the stop, which must reach the owner in time.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// So many more handlers than there are workers may hang after their time limit.
 const EXTRA_HUNG_MAX: usize = 16;
 
@@ -47,7 +47,9 @@ struct Running {
     token: Token,
     position: Position,
     since: Stopwatch,
-    revoked_since: Option<Stopwatch>,
+    /// When the job was found to be lost.
+    lost_since: Option<Stopwatch>,
+    is_revoked: bool,
     /// Whether the handler is changing jobs, or has revoked its own. It is not replaced for that.
     is_spared: bool,
 }
@@ -61,7 +63,8 @@ impl Running {
                 offset: job.offset,
             },
             since: Stopwatch::start(),
-            revoked_since: None,
+            lost_since: None,
+            is_revoked: false,
             is_spared: false,
         }
     }
@@ -136,26 +139,35 @@ impl Worker {
         })
     }
 
-    /// Notes if the running job was revoked. Fails if the owner does not answer.
-    fn check_job(&self) -> Result<()> {
-        let is_doubtful = |running: &&mut Running| {
-            !running.is_spared
-                && running.revoked_since.is_none()
-                && running.since.elapsed() >= CHECK_INTERVAL
-        };
-        let token = self
-            .state
-            .lock()
+    /// Notes if the running job is lost. One that has not run for its `time_limit` is checked only if the regular check `is_due`.
+    /// Fails if the owner does not answer.
+    fn check_job(&self, time_limit: Option<Duration>, is_due: bool) -> Result<()> {
+        let state = self.state.lock();
+        let Some(running) = state
             .running
-            .as_mut()
-            .filter(is_doubtful)
-            .map(|running| running.token);
-        if let Some(token) = token
-            && self.is_revoked(token)?
-            && let Some(running) = self.state.lock().running.as_mut().filter(is_doubtful)
+            .as_ref()
+            .filter(|running| running.lost_since.is_none())
+        else {
+            return Ok(());
+        };
+        let (token, age) = (running.token, running.since.elapsed());
+        let may_be_revoked = is_due && !running.is_spared && age >= CHECK_INTERVAL;
+        drop(state);
+        let is_overdue = time_limit.is_some_and(|limit| age >= limit);
+        let is_lost = if is_overdue {
+            // The stop must not wait for an owner that hangs.
+            self.stop.as_ref().is_some_and(TokenWatch::is_fired)
+                || self.store.has_ended(token, &Patience::of(CHECK_INTERVAL))?
+        } else {
+            may_be_revoked && self.is_revoked(token)?
+        };
+        if is_lost
+            && let Some(running) = &mut self.state.lock().running
             && running.token == token
+            && (is_overdue || !running.is_spared)
         {
-            running.revoked_since = Some(Stopwatch::start());
+            running.lost_since = Some(Stopwatch::start());
+            running.is_revoked = !is_overdue;
         }
         Ok(())
     }
@@ -304,26 +316,23 @@ impl Crew<'_> {
                 return;
             }
             if self.time_limit.is_some() {
-                sleep = sleep.min(STOP_POLL_INTERVAL);
+                sleep = sleep.min(POLL_INTERVAL);
             }
             drop(shift);
             self.shift.ended.take(Deadline::within(sleep));
-            shift = self.shift.state.lock();
+            let workers = self.shift.state.lock().workers.clone();
+            // After a failure the next round asks again. Without an owner no replacement would get a job either.
             if self.time_limit.is_some() && self.patience.check().is_err() {
-                let workers = shift.workers.clone();
-                drop(shift);
-                // The next round tries again.
                 let _ = workers.iter().try_for_each(|worker| worker.spare_attempt());
-                shift = self.shift.state.lock();
             }
-            if checked.elapsed() >= CHECK_INTERVAL {
-                let workers = shift.workers.clone();
-                drop(shift);
-                // Without an owner no replacement would get a job either. The next round asks again.
-                let _ = workers.iter().try_for_each(|worker| worker.check_job());
+            let is_due = checked.elapsed() >= CHECK_INTERVAL;
+            let _ = workers
+                .iter()
+                .try_for_each(|worker| worker.check_job(self.time_limit, is_due));
+            if is_due {
                 checked = Stopwatch::start();
-                shift = self.shift.state.lock();
             }
+            shift = self.shift.state.lock();
         }
     }
 
@@ -339,17 +348,13 @@ impl Crew<'_> {
         let Some(running) = &state.running else {
             return Duration::MAX;
         };
-        let left = match (running.revoked_since, self.time_limit) {
-            (Some(since), _) => HUNG_AFTER.saturating_sub(since.elapsed()),
-            (None, Some(limit)) => limit
-                .saturating_add(HUNG_AFTER)
-                .saturating_sub(running.since.elapsed()),
-            (None, None) => Duration::MAX,
-        };
+        let left = running.lost_since.map_or(Duration::MAX, |since| {
+            HUNG_AFTER.saturating_sub(since.elapsed())
+        });
         if !left.is_zero() {
             return left;
         }
-        let (position, is_revoked) = (running.position, running.revoked_since.is_some());
+        let (position, is_revoked) = (running.position, running.is_revoked);
         state.is_replaced = true;
         drop(state);
         shift.workers.retain(|other| !Arc::ptr_eq(other, worker));

@@ -12,7 +12,7 @@ use super::own_sends::OwnSends;
 use super::subscription::CLOSE_TIMEOUT;
 use crate::backup::BackupOptions;
 use crate::config::TopicKind;
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
 use crate::io::{Deadline, RealFs, SystemClock, absolute};
 use crate::long_call::Job;
@@ -22,6 +22,9 @@ use crate::store::node::{Attempt, Node, Sockets};
 use crate::store::owner::Host;
 use crate::store::protocol::{Call, Reply, Request, SPACE, Sender, unexpected_reply};
 use crate::store::{Nack, Position, Status, StoreOptions, Token, TopicOptions};
+
+/// How long a job that lacks space is postponed if the owner runs klog 0.7.0 or earlier.
+const OLDER_OWNER_DELAY: Duration = Duration::from_secs(1);
 
 /// An open store: the topics of one directory. It is thread-safe, and several processes may have the directory open.
 ///
@@ -240,6 +243,15 @@ impl Store {
             Nack::Retry(reason) if super::crew::is_stopping() => {
                 self.retry_in_shutdown(token, reason, patience)
             }
+            Nack::AwaitSpace(reason) => {
+                let nack = Nack::AwaitSpace(format!("{reason:.512}"));
+                match self.answer(token, Some(nack), patience) {
+                    Err(e) if e.kind() == ErrorKind::Unsupported => {
+                        self.answer(token, Some(Nack::Postpone(OLDER_OWNER_DELAY)), patience)
+                    }
+                    answered => answered,
+                }
+            }
             nack => self.answer(token, Some(nack), patience),
         }
     }
@@ -279,6 +291,18 @@ impl Store {
         self.node()
             .member(token.member)?
             .is_revoked(self.node(), token, patience)
+    }
+
+    /// Whether a job's attempt is over, also because the owner has found that its time limit has passed. Only the owner decides that,
+    /// because only it knows of its stalls and of waits for space. Fails only with TIMED_OUT or CANCELLED, while no owner can tell.
+    pub(crate) fn has_ended(&self, token: Token, patience: &Patience<'_>) -> Result<bool> {
+        patience.check()?;
+        let member = self.node().member(token.member);
+        match member.and_then(|member| member.has_ended(self.node(), token, patience)) {
+            Err(e) if e.is_io() => Err(Error::new(ErrorKind::TimedOut, e.to_string())),
+            Err(e) if !matches!(e.kind(), ErrorKind::TimedOut | ErrorKind::Cancelled) => Ok(true),
+            outcome => outcome,
+        }
     }
 
     /// Fails the attempt of a member's job after an exception. If it holds several, none is known to be at fault, and all are spared.

@@ -269,28 +269,44 @@ impl Member {
         Ok(())
     }
 
+    fn should_be_held(&self, token: Token) -> bool {
+        let holdings = self.holdings.as_ref();
+        holdings.is_some_and(|held| held.should_be_held(token))
+    }
+
+    /// An owner that cannot tell is assumed to agree with this worker.
+    fn is_held(&self, node: &Node, token: Token, patience: &Patience<'_>) -> Result<bool> {
+        let reader = Arc::clone(&self.reader);
+        match node.call(&Request::IsHeld { reader, token }, patience) {
+            Ok(Reply::Count(count)) => Ok(count != 0),
+            Ok(_) => Err(unexpected_reply()),
+            Err(e) if e.kind() == ErrorKind::Unsupported => Ok(true),
+            Err(e) => Err(e),
+        }
+    }
+
     pub(super) fn is_revoked(
         &self,
         node: &Node,
         token: Token,
         patience: &Patience<'_>,
     ) -> Result<bool> {
-        let should_be_held = || {
-            self.holdings
-                .as_ref()
-                .is_some_and(|held| held.should_be_held(token))
-        };
-        if !should_be_held() {
-            return Ok(false);
-        }
-        let reader = Arc::clone(&self.reader);
-        match node.call(&Request::IsHeld { reader, token }, patience) {
-            // The worker may have answered meanwhile.
-            Ok(Reply::Count(count)) => Ok(count == 0 && should_be_held()),
-            Ok(_) => Err(unexpected_reply()),
-            Err(e) if e.kind() == ErrorKind::Unsupported => Ok(false),
-            Err(e) => Err(e),
-        }
+        // The worker may answer during the call.
+        Ok(self.should_be_held(token)
+            && !self.is_held(node, token, patience)?
+            && self.should_be_held(token))
+    }
+
+    pub(super) fn has_ended(
+        &self,
+        node: &Node,
+        token: Token,
+        patience: &Patience<'_>,
+    ) -> Result<bool> {
+        let is_held = self.is_held(node, token, patience)?;
+        // An earlier owner ends a time limit only for a worker's next request, which may never come.
+        let is_earlier_owner = node.revision().is_some_and(|revision| revision < 4);
+        Ok(!is_held || is_earlier_owner && !self.should_be_held(token))
     }
 
     pub(super) fn only_job(&self) -> Option<Token> {

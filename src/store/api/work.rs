@@ -10,7 +10,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::service::{CancelToken, Ending, Patience};
 use crate::store::{Delivery, Nack, SubscribeOptions, Token};
 
-const FULL_DELAY: Duration = Duration::from_millis(100);
 /// A chain of sources can be circular.
 const SOURCES_MAX: usize = 16;
 
@@ -149,7 +148,7 @@ fn answer_of(outcome: &std::thread::Result<Handled>, stop: Option<&CancelToken>)
     let own = sources.find_map(|source| source.downcast_ref::<Error>());
     let is_stopping = stop.is_some_and(|stop| stop.check().is_err());
     Some(match own {
-        Some(own) if own.lacks_space() => Nack::Postpone(FULL_DELAY),
+        Some(own) if own.lacks_space() => Nack::AwaitSpace(own.to_string()),
         Some(own) if own.kind() == ErrorKind::Cancelled && is_stopping => {
             Nack::Postpone(Duration::ZERO)
         }

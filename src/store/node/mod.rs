@@ -277,6 +277,11 @@ impl Node {
         self.links.load(SeqCst)
     }
 
+    /// The revision of the protocol that the present link uses.
+    pub(super) fn revision(&self) -> Option<u32> {
+        self.link().map(|link| link.revision())
+    }
+
     pub(super) fn is_linked(&self) -> bool {
         self.link().is_some_and(|link| link.is_up())
     }

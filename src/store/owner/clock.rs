@@ -8,7 +8,7 @@
 //!    due time. It counts until the clock has [*returned*](has_returned) to that moment.
 //! 3. A delay or an interval also ends once its whole length has elapsed on the monotonic clock since this owner first saw it.
 
-use crate::io::Clock;
+use super::context::Context;
 
 /// A clock that is further behind is suspect, as in cron. A smaller step back only delays.
 const SUSPECT_MS: i64 = 3 * 3_600_000;
@@ -17,11 +17,13 @@ const FAR_STEP_MS: i64 = 30 * 24 * 3_600_000;
 /// The two clocks are not read at the same instant, so a smaller change of their difference is not a step.
 const STEP_MS_MIN: i64 = 1000;
 
-/// One moment on both clocks.
+/// One moment on each clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Now {
     pub(crate) wall_ms: i64,
     pub(crate) monotonic_ms: i64,
+    /// The clock of the time limits, which leaves out the owner's stalls.
+    pub(crate) handler_ms: i64,
 }
 
 /// When this owner first saw a delay, in seconds of the monotonic clock. It is rounded up, so that no delay ends early, and takes four
@@ -30,10 +32,12 @@ pub(crate) struct Now {
 pub(crate) struct FirstSeen(u32);
 
 impl Now {
-    pub(crate) fn of(clock: &dyn Clock) -> Self {
+    pub(crate) fn of(context: &Context) -> Self {
+        let (wall_ms, monotonic_ms) = (context.now().0, context.monotonic().0);
         Self {
-            wall_ms: clock.now().0,
-            monotonic_ms: clock.monotonic().0,
+            wall_ms,
+            monotonic_ms,
+            handler_ms: context.handler_clock().at(monotonic_ms),
         }
     }
 

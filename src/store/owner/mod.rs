@@ -10,7 +10,7 @@
 //!
 //! | Part | Owns |
 //! |---|---|
-//! | `context` | The directory, the manager and its clock, and the program's warnings |
+//! | `context` | The directory, the manager and its clock, the clock of the time limits, and the program's warnings |
 //! | `clock.rs` | No state. The rules for due times when the wall clock is wrong |
 //! | `sessions` | The connected handles and their members. Whether a member is alive, and which job runs alone in a process |
 //! | `upkeep` | The deferred syncs, and the sessions that wait for records or space |

@@ -47,6 +47,7 @@ pub(super) struct Requests {
 
 impl Requests {
     pub(super) fn execute(&self, session: &Arc<Session>, call: Call<'_>) -> Result<Reply> {
+        let _watched = self.context.handler_clock().watch(call.request);
         let place = call
             .ticket
             .map(|ticket| ReceiptPlace::open(&self.context, session, ticket));

@@ -31,9 +31,9 @@ pub(super) use figures::Figures;
 
 /// Processes of two versions refuse each other, so it never changes. Additions raise [`REVISION`].
 pub(super) const VERSION: u32 = 1;
-/// The additions to the protocol that this release knows. klog 0.4.0 has revision 0, 0.5.0 has 1, 0.6.0 has 2, and 0.7.0 has 3. A connection
-/// uses the lower revision of its two sides, and neither sends anything of a higher one.
-pub(super) const REVISION: u32 = 3;
+/// The additions to the protocol that this release knows. klog 0.4.0 has revision 0, 0.5.0 has 1, 0.6.0 has 2, 0.7.0 has 3, and 0.8.0
+/// has 4. A connection uses the lower revision of its two sides, and neither sends anything of a higher one.
+pub(super) const REVISION: u32 = 4;
 /// The most memory that one request may take.
 pub(super) const REQUEST_BYTES_MAX: usize = 32 << 20;
 /// What a session is woken with when space may be free. Otherwise it is woken with the name of a topic.
@@ -390,7 +390,7 @@ pub(super) enum Request {
     EndOffsets {
         topic: String,
     },
-    /// The reply counts 1 if the worker still holds the record.
+    /// The reply counts 1 if the worker still holds the record. From revision 4 on, the owner first ends the time limits that have passed.
     IsHeld {
         reader: Arc<Reader>,
         token: Token,
@@ -519,6 +519,10 @@ impl Request {
             Self::WaitForKey(_) | Self::EndKeyWaits(_) => Some((2, "wait for a key")),
             Self::EndOffsets { .. } => Some((1, "return end offsets")),
             Self::StatusWithFigures => Some((3, "count jobs")),
+            Self::Answer {
+                nack: Some(Nack::AwaitSpace(_)),
+                ..
+            } => Some((4, "let a job wait for space")),
             Self::Salvage => Some((1, "salvage for another process")),
             Self::Holds { .. } => Some((1, "take back the records whose answers were lost")),
             // `Negotiate` is sent before the owner's revision is known.

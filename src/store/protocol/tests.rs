@@ -733,6 +733,16 @@ fn the_sender_of_revision_3_keeps_its_bytes() {
 }
 
 #[test]
+fn the_answer_of_revision_4_keeps_its_bytes() {
+    let answer = Request::Answer {
+        reader: reader(Start::Earliest),
+        token: TOKEN,
+        nack: Some(Nack::AwaitSpace("full".into())),
+    };
+    check("revision-4/request", vec![("await-space", answer)]);
+}
+
+#[test]
 fn the_figures_of_revision_3_keep_their_bytes() {
     let mut full = status();
     full.full_thousandths = Some(1);

@@ -2,8 +2,8 @@
 //! are varlongs, and fields follow each other.
 //!
 //! The protocol's version stays 1. A client's first request negotiates a *revision*, and an owner that refuses that request has
-//! revision 0. Neither side sends anything of a higher revision. klog 0.5.0 has revision 1, 0.6.0 has 2, and 0.7.0 has 3.
-//! `Request::addition` lists what each added.
+//! revision 0. Neither side sends anything of a higher revision. klog 0.5.0 has revision 1, 0.6.0 has 2, 0.7.0 has 3, and
+//! 0.8.0 has 4. `Request::addition` lists what each added.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -419,7 +419,7 @@ enums! {
     TopicKind { 1 Queue, 2 Ring, 3 History, 4 Table }
     Setting { 0 Keep, 1 Unlimited, 2 Limit(a) }
     Start { 0 Earliest, 1 Latest, 2 Offset(a), 3 Time(a) }
-    Nack { 0 Retry(a), 1 Reject(a), 2 Postpone(a) }
+    Nack { 0 Retry(a), 1 Reject(a), 2 Postpone(a), 3 AwaitSpace(a) }
     Admin {
         0 Append { partition, batch, only_deletes },
         1 Configure { keys },

@@ -1,8 +1,9 @@
 //! What every part of the *engine* needs: the directory, its log manager and clock, and the way to warn the program. The engine executes
 //! a store's requests in the *owner*, the one process that has the directory open for writing.
 //!
-//! None of it changes while the engine is open. A new size limit therefore needs a new engine.
+//! No setting changes while the engine is open. A new size limit therefore needs a new engine.
 
+mod handler_clock;
 mod warnings;
 
 use std::fmt;
@@ -16,6 +17,7 @@ use crate::manager::{Access, Manager};
 use crate::store::StoreOptions;
 use crate::types::TimestampMs;
 
+use handler_clock::HandlerClock;
 pub(crate) use warnings::Warnings;
 
 /// Where a handle runs: on the real machine, or in a simulation.
@@ -35,6 +37,7 @@ pub(crate) struct Context {
     dir: PathBuf,
     fs: Arc<dyn FileSystem>,
     manager: Arc<Manager>,
+    handler_clock: HandlerClock,
     warnings: Arc<Warnings>,
     has_threads: bool,
     is_for_command: bool,
@@ -51,6 +54,7 @@ impl Context {
             dir: host.dir.clone(),
             fs: Arc::clone(&host.fs),
             manager: Arc::new(manager),
+            handler_clock: HandlerClock::new(&host.clock, host.has_threads),
             warnings: Arc::clone(warnings),
             has_threads: host.has_threads,
             is_for_command: options.is_for_command,
@@ -77,6 +81,10 @@ impl Context {
     /// The clock for waits within this process.
     pub(crate) fn monotonic(&self) -> TimestampMs {
         self.manager.clock().monotonic()
+    }
+
+    pub(crate) fn handler_clock(&self) -> &HandlerClock {
+        &self.handler_clock
     }
 
     /// Warns the program that owns the store, which may not be the one whose request is running.

@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use super::mover::LetterMover;
+use super::refusals::Refusals;
 use super::state::TIME_LIMIT_PASSED;
 use super::stored::StoredJobs;
 use super::{JobId, window};
@@ -77,8 +78,30 @@ pub(super) fn report_failures(group: StoredGroup<'_>, session: &Session, stored:
     }
 }
 
+/// Warns that a job's handler has failed for lack of space.
+pub(super) fn report_refusal(
+    group: StoredGroup<'_>,
+    session: &Session,
+    stored: &StoredJobs,
+    id: JobId,
+    reason: &str,
+) {
+    let text = format_args!(
+        "group {}: the job at {} cannot store its output, so it runs again later and loses no attempt: {reason}",
+        group.name(),
+        describe(stored, id)
+    );
+    session.warn("no-space", text);
+}
+
 /// Describes all reasons why jobs that are due cannot start. Returns `None` if the group is not blocked.
-pub(super) fn blocker(stored: &StoredJobs, mover: &LetterMover, is_paused: bool) -> Option<String> {
+pub(super) fn blocker(
+    stored: &StoredJobs,
+    mover: &LetterMover,
+    refusals: &Refusals,
+    is_paused: bool,
+) -> Option<String> {
+    let deferred = stored.jobs().deferred_count();
     let full_window = full_window(stored);
     let reasons = [
         is_paused.then(|| PAUSED.to_owned()),
@@ -92,6 +115,7 @@ pub(super) fn blocker(stored: &StoredJobs, mover: &LetterMover, is_paused: bool)
         full_window,
         // The workers' writes have waited for space that only finishing their own jobs can free.
         stored.waits().stall().reason(stored.context().monotonic()),
+        (deferred > 0).then(|| format!("{deferred} of its jobs cannot store their output: {}", refusals.latest_reason())),
     ];
     let reasons: Vec<_> = reasons.into_iter().flatten().collect();
     (!reasons.is_empty()).then(|| reasons.join("; "))

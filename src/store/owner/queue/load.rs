@@ -111,7 +111,7 @@ pub(super) fn load(
         &extras,
         first_turn.is_of_new,
         group.topic().counters().of(group.name()),
-        Now::of(&**context.manager().clock()),
+        Now::of(context),
     );
     let mut missed = 0;
     for (id, is_missed) in erased {

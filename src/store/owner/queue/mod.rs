@@ -29,7 +29,8 @@
 //! | `dead` | The rules for a dead job, which are the same before and after that |
 //! | `operator`, `chosen`, `copy` | Retry, discard, skip and rename |
 //! | `alerts`, `waits` | The warnings and why a group is blocked. What waits for a job to end |
-//! | `holds` | How long a suspect holds back its own group |
+//! | `holds` | How long suspects hold back their own group |
+//! | `refusals` | When a job runs again that has failed for lack of space |
 //! | `stall` | When the handlers in a full store have waited too long |
 
 mod alerts;
@@ -47,6 +48,7 @@ mod mover;
 mod operator;
 mod prefetch;
 mod progress;
+mod refusals;
 mod stall;
 mod state;
 mod stored;
@@ -85,6 +87,8 @@ pub(crate) use operator::Action;
 use operator::Operator;
 pub use progress::{Requeued, backlog_start, requeued_count};
 pub(crate) use progress::{finished_ahead, has_live_jobs};
+use refusals::Refusals;
+pub(crate) use refusals::Shortage;
 use stall::Stall;
 pub(crate) use stall::{GIVES_WAY, STALLED, TRANSACTIONS_WAIT};
 pub(crate) use state::{Jobs, SeenDelays, SourceState};
@@ -107,6 +111,7 @@ pub(crate) struct WorkQueue {
     stored: StoredJobs,
     dispatcher: Dispatcher,
     mover: LetterMover,
+    refusals: Refusals,
     blockage: BlockageAlert,
     /// Whether [`Self::give_way`] has postponed a job. It warns only the first time.
     has_given_way: bool,
@@ -129,6 +134,7 @@ impl WorkQueue {
             dispatcher: Dispatcher::new(cursors, &stored),
             stored,
             mover: LetterMover::new(cursors, dead_letters),
+            refusals: Refusals::default(),
             blockage: BlockageAlert::default(),
             has_given_way: false,
         }))
@@ -180,7 +186,7 @@ impl WorkQueue {
 
     /// Describes all reasons why jobs that are due cannot start. Returns `None` if the group is not blocked.
     pub(crate) fn blocker(&self, is_paused: bool) -> Option<String> {
-        alerts::blocker(&self.stored, &self.mover, is_paused)
+        alerts::blocker(&self.stored, &self.mover, &self.refusals, is_paused)
     }
 }
 
@@ -238,6 +244,10 @@ impl WorkQueue {
         let mut missed = 0;
         let started = self.stored.change_finishing(group, finishing, |change| {
             self.dispatcher.finish_gone(change)?;
+            if self.refusals.check_for_space(change) {
+                change.run_deadlines(worker.policy);
+                group.wake();
+            }
             self.mover.move_all(group, change, worker.on_corruption)?;
             let mut started = self.dispatcher.start_jobs(group, change, worker, take)?;
             if let Some(first) = started.first_mut() {
@@ -299,7 +309,12 @@ impl WorkQueue {
     ) -> Result<()> {
         let mut moved = Ok(());
         let stored = self.stored.change(group, |change| {
-            change.jobs_mut().nack(id, nack, worker.policy);
+            if let Nack::AwaitSpace(reason) = nack {
+                self.refusals.postpone(change, id, reason, worker.policy);
+                alerts::report_refusal(group, worker.session, change, id, reason);
+            } else {
+                change.jobs_mut().nack(id, nack, worker.policy);
+            }
             alerts::report_failures(group, worker.session, change);
             group.wake();
             // The answer is stored even if the job cannot be moved.
@@ -429,6 +444,11 @@ impl WorkQueue {
         let now = self.stored.context().monotonic();
         self.stall().note_refusal(now);
         self.stored.set_waiting_for_space(id, within_ms);
+    }
+
+    /// Must follow each refusal of a held job's write. Without a `shortage`, only running the job can tell whether it fits.
+    pub(crate) fn note_refusal(&mut self, id: JobId, shortage: Option<Shortage>) {
+        self.refusals.note(id, shortage);
     }
 
     pub(crate) fn end_wait_for_space(&mut self, id: JobId) {

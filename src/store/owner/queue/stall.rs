@@ -13,9 +13,9 @@ use crate::types::TimestampMs;
 /// How long refusals must continue before the group has stalled. A waiting write is repeated several times a second, so this long without a
 /// refusal also means that no write waits any more.
 const STALL_MS: i64 = 5000;
-const POSTPONEMENT_MS_MIN: i64 = 100;
+pub(super) const POSTPONEMENT_MS_MIN: i64 = 100;
 /// Below `STALL_MS`, so that the stall lasts while its jobs are postponed.
-const POSTPONEMENT_MS_MAX: i64 = 4000;
+pub(super) const POSTPONEMENT_MS_MAX: i64 = 4000;
 
 pub(crate) const STALLED: &str = "handlers wait to send, but only their own jobs can free space, so a send fails every 5 seconds and its job is postponed; raise the limit, or send in the job's transaction";
 

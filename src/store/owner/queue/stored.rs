@@ -379,7 +379,7 @@ impl StoredJobs {
     }
 
     fn now(&self) -> Now {
-        Now::of(&**self.context.manager().clock())
+        Now::of(&self.context)
     }
 }
 

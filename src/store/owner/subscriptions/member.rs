@@ -206,12 +206,16 @@ impl Subscriptions {
         }
     }
 
-    /// Whether a worker still holds a record. It ends no time limit, so that a caller can tell that from an operator's change.
+    /// Whether a worker still holds a record. It first ends the time limits that have passed, because all workers may hang.
     pub(crate) fn is_held(&self, session: &Session, reader: &Reader, token: Token) -> Result<bool> {
         let topic = self.catalog.topic_of(reader)?;
         let handle = self.groups.of_member(session, &topic, reader)?;
-        let state = handle.lock().load()?.token_state(token);
-        Ok(state == TokenState::Held)
+        let mut locked = handle.lock();
+        let group = locked.enter(session, reader)?;
+        if let Some(queue) = group.queue() {
+            queue.report_failures(handle.stored(), session);
+        }
+        Ok(group.token_state(token) == TokenState::Held)
     }
 
     /// Makes sure that the attempt of a held record is not its last. The worker's program has begun to stop.

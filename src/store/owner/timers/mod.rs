@@ -180,7 +180,7 @@ struct TimerLog<'a> {
 
 impl<'a> TimerLog<'a> {
     fn now(&self) -> Now {
-        Now::of(&**self.timers.context.manager().clock())
+        Now::of(&self.timers.context)
     }
 
     fn write_bytes(&self) -> u64 {

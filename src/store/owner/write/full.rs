@@ -19,8 +19,9 @@ use crate::error::{Error, Result, SpaceBound};
 use crate::io::Request;
 use crate::log::Log;
 use crate::manager::Manager;
+use crate::store::owner::admission::Proposal;
 use crate::store::owner::groups::slots_of;
-use crate::store::owner::queue::{GIVES_WAY, STALLED, TRANSACTIONS_WAIT, has_live_jobs};
+use crate::store::owner::queue::{GIVES_WAY, STALLED, Shortage, TRANSACTIONS_WAIT, has_live_jobs};
 use crate::store::owner::read::MaxAge;
 use crate::store::owner::sends::Target;
 use crate::store::owner::space::{WriteKind, has_jobs};
@@ -60,6 +61,28 @@ pub(super) fn judge(
         }
     }
     Ok(Verdict::Waits)
+}
+
+/// What must be free before it is worth running the job of a refused write again. Returns `None` if the jobs of the store may still
+/// free that, because the line of such a write moves with them.
+pub(super) fn shortage_of(
+    plan: &Plan<'_>,
+    write: &Proposal<'_>,
+    refusal: &Error,
+    verdict: &Verdict,
+) -> Option<Shortage> {
+    let is_hopeless = matches!(verdict, Verdict::Hopeless);
+    let Some(SpaceBound::Topic(name)) = refusal.bound() else {
+        let is_known = is_hopeless && !write.kind().settles();
+        return is_known.then(|| Shortage::Store(write.request(plan.writes.context.manager())));
+    };
+    let index = plan
+        .targets
+        .iter()
+        .position(|target| target.topic.name() == &**name)?;
+    let in_topic = write.additions[index].in_topic(write.author);
+    let topic = Arc::downgrade(&plan.targets[index].topic);
+    (is_hopeless || !in_topic.backlog.is_own).then_some(Shortage::Topic(topic, in_topic))
 }
 
 /// Whether the disk has no space even for a small write that settles. Another program has then taken the reserve, and may give it back.

@@ -14,9 +14,10 @@ mod turns;
 mod unique;
 mod waiting_jobs;
 
+use std::cell::Cell;
 use std::sync::Arc;
 
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::log::WriteDurability;
 use crate::store::owner::context::Context;
 use crate::store::owner::groups::Groups;
@@ -171,8 +172,18 @@ impl Writes {
                 .as_ref()
                 .map(|timers| timers.effect)
                 .unwrap_or_default(),
+            shortage: Cell::default(),
         };
         let reply = plan.execute();
+        if matches!(reply, Ok(Reply::Full(_))) || reply.as_ref().is_err_and(Error::lacks_space) {
+            let shortage = plan.shortage.take();
+            let marked = call.sender.and_then(|sender| sender.job.as_ref());
+            for (reader, token) in write.acks.iter().chain(marked) {
+                self.with_held_job(session, reader, *token, |_, queue, id| {
+                    queue.note_refusal(id, shortage.clone());
+                });
+            }
+        }
         if let Some(timers) = timers {
             timers.finish();
         }

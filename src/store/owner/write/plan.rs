@@ -9,9 +9,10 @@
 //! An I/O error can lose the unsynced end of a log, and other records then reuse those offsets. A *view* identifies the records that the
 //! caller has seen in a log, so that a condition or an acknowledgement fails after such a replacement.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
-use super::full::{Verdict, judge};
+use super::full::{Verdict, judge, shortage_of};
 use super::turns::Attempt;
 use super::{Writes, effect};
 use crate::error::{Error, ErrorKind, Result};
@@ -23,7 +24,7 @@ use crate::store::owner::admission::{Permit, Proposal, admit, admit_at_once};
 use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::groups::{self, Group, GroupHandle, group_of, not_held};
 use crate::store::owner::lookup;
-use crate::store::owner::queue::{Finishing, TokenState};
+use crate::store::owner::queue::{Finishing, Shortage, TokenState};
 use crate::store::owner::sends::{Chunk, Target, chunks_of, unless_stored};
 use crate::store::owner::sessions::Session;
 use crate::store::owner::space::{Author, Effect};
@@ -69,6 +70,8 @@ pub(super) struct Plan<'a> {
     pub(super) timers: Effect,
     /// Records the offsets of a remote caller's write just before the append, so that a repeated call is not stored twice.
     pub(super) witness: Option<Arc<dyn Witness>>,
+    /// What it lacks, after a refusal.
+    pub(super) shortage: Cell<Option<Shortage>>,
 }
 
 impl Plan<'_> {
@@ -205,7 +208,11 @@ impl Plan<'_> {
                 Err(e) if e.lacks_space() => e,
                 Err(e) => return Err(e),
             };
-            match judge(self, &refusal, acks, proposal.kind())? {
+            self.shortage.take();
+            let verdict = judge(self, &refusal, acks, proposal.kind())?;
+            self.shortage
+                .set(shortage_of(self, &proposal, &refusal, &verdict));
+            match verdict {
                 Verdict::Waits => {
                     return Ok(self.await_space(&attempt, refusal, version, stopwatch));
                 }

@@ -2,7 +2,8 @@
 //! `JobSlot` is its place in memory, which a later job may reuse.
 //!
 //! A *delay* lasts until the next attempt of a failed or postponed job. It may be days long and outlast this process, so it follows the
-//! rules of [`clock`](crate::store::owner::clock). A *time limit* bounds a running attempt. It follows the monotonic clock, so that setting the clock fails no job.
+//! rules of [`clock`](crate::store::owner::clock). A *time limit* bounds a running attempt. It follows the *handler clock*, so that
+//! neither a step of the wall clock nor a stall of the owner fails a job.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -43,7 +44,7 @@ struct Delay {
     slot: JobSlot,
 }
 
-/// The time limit of a running attempt, on the monotonic clock.
+/// The time limit of a running attempt, on the handler clock.
 #[derive(Debug)]
 struct Limit {
     due_ms: i64,
@@ -64,7 +65,7 @@ impl Limit {
 pub(super) struct Deadlines {
     /// An entry stays until it is due, even if its job is gone by then.
     delays: BinaryHeap<Reverse<Delay>>,
-    /// The time limits by their end on the monotonic clock, and by job. Most are removed long before they end.
+    /// The time limits by their end, and by job. Most are removed long before they end.
     limits: BTreeSet<(i64, JobSlot)>,
     limit_of: BTreeMap<JobSlot, Limit>,
     /// When the latest wait for space ends. Later time limits need no search for a blocked job.
@@ -157,12 +158,12 @@ impl Deadlines {
         if self.limit_of.contains_key(&slot) {
             return;
         }
-        let due_ms = now.monotonic_ms.saturating_add(countdown.length_ms);
+        let due_ms = now.handler_ms.saturating_add(countdown.length_ms);
         self.limits.insert((due_ms, slot));
         let limit = Limit {
             due_ms,
             length_ms: countdown.length_ms,
-            wait: now.monotonic_ms..now.monotonic_ms,
+            wait: now.handler_ms..now.handler_ms,
             waited_ms: 0,
         };
         self.limit_of.insert(slot, limit);
@@ -181,7 +182,7 @@ impl Deadlines {
     }
 
     pub(super) fn set_waiting_for_space(&mut self, slot: JobSlot, within_ms: i64, now: Now) {
-        let now_ms = now.monotonic_ms;
+        let now_ms = now.handler_ms;
         if let Some(limit) = self
             .limit_of
             .get_mut(&slot)
@@ -206,7 +207,7 @@ impl Deadlines {
             && self.blocked_ms < Some(own.due_ms)
             && self.limit_of.values().any(is_blocked)
         {
-            self.blocked_ms = Some(now.monotonic_ms);
+            self.blocked_ms = Some(now.handler_ms);
         }
         own.wait.end > own.due_ms
             || own.waited_until(own.due_ms) > own.length_ms / 10
@@ -216,7 +217,7 @@ impl Deadlines {
     /// A job whose time limit has passed.
     pub(super) fn passed_limit(&self, now: Now) -> Option<JobSlot> {
         let (due_ms, slot) = *self.limits.first()?;
-        (due_ms <= now.monotonic_ms).then_some(slot)
+        (due_ms <= now.handler_ms).then_some(slot)
     }
 
     /// Removes a delay that has ended. The slot may have another job by now.
@@ -235,7 +236,7 @@ impl Deadlines {
         let limit = self
             .limits
             .first()
-            .map(|(due_ms, _)| due_ms.saturating_sub(now.monotonic_ms));
+            .map(|(due_ms, _)| due_ms.saturating_sub(now.handler_ms));
         delay.into_iter().chain(limit).min()
     }
 }

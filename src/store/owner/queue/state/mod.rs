@@ -14,7 +14,7 @@
 //! | Waiting and ready | A worker receives it, which counts an attempt | Held, shown as `running` |
 //! | Held | Ack | Finished |
 //! | Held | Retry, or the time limit passes | Delayed; Failed after the last attempt |
-//! | Held | Postpone | Delayed, and the attempt is not counted |
+//! | Held | Postpone, or a failure for lack of space | Delayed, and the attempt is not counted |
 //! | Held | Reject | Failed |
 //! | Held | The subscription closes, or the worker never saw the reply | Waiting, and the attempt is not counted |
 //! | Held | The worker's process dies | Waiting; as a *suspect* after its second death, or one in its last attempt. If it was one already, as for a retry |
@@ -41,6 +41,7 @@ pub(crate) use deadlines::SeenDelays;
 pub(crate) use jobs::Jobs;
 pub(super) use jobs::{Failure, TIME_LIMIT_PASSED};
 pub(super) use key_order::{KeyHash, SOURCES_MAX};
+pub(super) use retry::delay_after;
 pub(super) use selection::Candidate;
 pub(super) use source::is_dead;
 pub(crate) use source::{SourceChanges, SourceState};

@@ -32,15 +32,19 @@ pub(super) fn after_attempt(id: JobId, attempts: u32, cause: Cause, policy: &Ret
     if cause == Cause::Rejected || attempts >= policy.attempts {
         return Verdict::Dead;
     }
-    // The first failure has the first delay, and so on. The last delay is repeated.
-    let delay = policy.delays.iter().take(attempts as usize).next_back();
+    Verdict::RetryAfter(delay_after(id, attempts, policy))
+}
+
+/// The first failure has the first delay, and so on. The last delay is repeated.
+pub(crate) fn delay_after(id: JobId, failures: u32, policy: &Retries) -> Duration {
+    let delay = policy.delays.iter().take(failures as usize).next_back();
     let delay = delay.copied().unwrap_or_default();
     // Any other list of delays is kept exactly.
-    Verdict::RetryAfter(if policy.has_default_delays() {
-        with_jitter(delay, id, attempts)
+    if policy.has_default_delays() {
+        with_jitter(delay, id, failures)
     } else {
         delay
-    })
+    }
 }
 
 /// Whether a job must run alone from now on, after its process has died while it ran beside others. Such a job is a *suspect*.

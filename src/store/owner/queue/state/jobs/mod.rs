@@ -15,6 +15,7 @@
 #[cfg(debug_assertions)]
 mod recount;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,6 +68,8 @@ pub(crate) struct Jobs {
     failed: SortedMap<JobId, Arc<str>>,
     /// How many jobs are in [`Phase::Letter`].
     letters: usize,
+    /// The delayed jobs that wait for space, each with the monotonic time before which its delay does not end. It is not stored.
+    deferred: BTreeMap<JobId, i64>,
     /// The jobs whose process has died once.
     died: SortedSet<JobId>,
     /// The failures that [`Self::take_failures`] has not returned yet.
@@ -387,6 +390,7 @@ impl Jobs {
             Nack::Retry(reason) => self.fail(id, Cause::Failed, reason, policy),
             Nack::Reject(reason) => self.fail(id, Cause::Rejected, reason, policy),
             Nack::Postpone(delay) => self.refund(id, Phase::Delayed(countdown(self.now, *delay))),
+            Nack::AwaitSpace(_) => self.refund(id, Phase::Waiting),
         }
     }
 
@@ -537,9 +541,12 @@ impl Jobs {
 
     fn end_delay_if_due(&mut self, slot: JobSlot, mut job: Job, delay: Countdown) {
         let end_ms = self.delay_end_ms(slot, delay);
-        // The slot has had another job, or the clocks have drifted apart.
-        if end_ms > self.now.wall_ms {
-            return self.deadlines.add_delay(slot, end_ms);
+        let deferral = self.deferred.get(&self.candidate(slot, &job).id);
+        let left_ms = deferral.map_or(0, |end_ms| end_ms - self.now.monotonic_ms);
+        let due_ms = end_ms.max(self.now.wall_ms.saturating_add(left_ms));
+        // The job is deferred, the slot has had another job, or the clocks have drifted apart.
+        if due_ms > self.now.wall_ms {
+            return self.deadlines.add_delay(slot, due_ms);
         }
         job.phase = Phase::Waiting;
         self.set(slot, job);
@@ -680,7 +687,7 @@ impl Jobs {
         match job.phase {
             Phase::Waiting => _ = self.selection.remove_ready(candidate.id),
             // A heap cannot remove its entry, which is ignored when it is due.
-            Phase::Delayed(_) => {}
+            Phase::Delayed(_) => _ = self.deferred.remove(&candidate.id),
             Phase::Held { member, .. } => self.selection.remove_held(member, candidate.id),
             Phase::Failed => _ = self.failed.remove(&candidate.id),
             Phase::Letter => self.letters -= 1,

@@ -35,6 +35,12 @@ impl Jobs {
         assert!(self.failed.keys().eq(&failed), "dead jobs: {failed:?}");
         assert_eq!(letters, self.letters, "letters");
         assert_eq!(limits, self.deadlines.limit_count(), "time limits");
+        let is_delayed =
+            |id: &_| matches!(self.get(*id).map(|job| job.phase), Some(Phase::Delayed(_)));
+        assert!(
+            self.deferred.keys().all(is_delayed),
+            "a deferred job is not delayed"
+        );
         assert!(
             self.died.iter().all(|id| self.get(*id).is_some()),
             "a finished job is a suspect"
