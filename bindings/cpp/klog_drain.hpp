@@ -10,7 +10,8 @@ namespace detail {
 
 /** The caller gets the handler's failure, so one of this answer is dropped. */
 inline void fail_drained(const Message &job, klog_status status, const char *reason) {
-    static_cast<void>(is_full(status) ? job.postpone(full_store_delay) : job.retry(reason != nullptr ? reason : "unknown exception"));
+    if (reason == nullptr) reason = "unknown exception";
+    static_cast<void>(is_full(status) ? await_space(job, reason) : job.retry(reason));
 }
 
 /** Runs the handler, and answers a failure before passing it on. */

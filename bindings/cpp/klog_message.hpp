@@ -83,6 +83,8 @@ Result<void> result_of(F &f, A &argument) {
 template <class Handler>
 class Workers;
 
+inline Result<void> await_space(const Message &job, std::string_view reason);
+
 } // namespace detail
 
 /** The guard that Message::handling returns. Keep it in a local variable, and not across the suspension of a coroutine. */
@@ -148,6 +150,7 @@ private:
     friend class Tx;
     template <class Handler>
     friend class detail::Workers;
+    friend Result<void> detail::await_space(const Message &job, std::string_view reason);
 
     /** An answer cannot be cancelled, so that a shutdown does not lose finished work. */
     static constexpr CallOptions answering{std::chrono::seconds(30)};

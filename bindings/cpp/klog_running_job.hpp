@@ -24,6 +24,15 @@ inline std::optional<bool> is_revoked(klog_store store, const klog_delivery &del
     return revoked != 0;
 }
 
+/** Whether the attempt of a job that has run for its time limit is over. Empty if the owner does not answer. */
+inline std::optional<bool> has_ended(klog_store store, const klog_delivery &delivery) noexcept {
+    const klog_call call{job_check_interval.count(), {}, KLOG_CALL_IN_HANDLER, 0};
+    std::uint32_t ended = 0;
+    const klog_status status = klog_store_is_revoked(store, &delivery, &call, &ended, nullptr);
+    if (status == KLOG_ERR_TIMED_OUT) return std::nullopt;
+    return status != KLOG_OK || ended != 0;
+}
+
 struct RunningJob {
     klog_store store{};
     klog_delivery delivery{};

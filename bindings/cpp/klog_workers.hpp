@@ -18,10 +18,12 @@ namespace klog {
 inline namespace v0 {
 namespace detail {
 
-/** A job that fails for lack of space is postponed for this long. */
-inline constexpr std::chrono::milliseconds full_store_delay{100};
-
 inline bool is_full(klog_status status) noexcept { return status == KLOG_ERR_LOG_FULL || status == KLOG_ERR_NO_SPACE; }
+
+/** Postpones a job whose handler has failed for lack of space. The store chooses the delay. */
+inline Result<void> await_space(const Message &job, std::string_view reason) {
+    return job.nack(KLOG_NACK_POSTPONE, -1, reason.empty() ? "the store is full" : reason);
+}
 
 /** How one run of a handler has ended. */
 struct Outcome {
@@ -140,8 +142,10 @@ private:
         std::int64_t offset = 0;
         /** Also tells one job from the next. */
         Clock::time_point started;
-        /** When the supervisor found that an operator has retried or discarded the job. */
-        std::optional<Clock::time_point> revoked;
+        /** When the supervisor found that the owner has ended the job's time limit, or that the job was revoked. */
+        std::optional<Clock::time_point> lost;
+        /** Whether an operator has retried or discarded the job. */
+        bool is_revoked = false;
 
         bool is_active() const noexcept { return !is_replaced && stage != Stage::Ended; }
         bool is_watched() const noexcept { return !is_replaced && stage == Stage::Handling; }
@@ -149,8 +153,8 @@ private:
 
     /** How long after its time limit, or after its job was revoked, a handler counts as hung. */
     static constexpr std::chrono::milliseconds hung_after{1000};
-    /** How often the supervisor looks for the stop, if that must reach the owner before a time limit passes. */
-    static constexpr std::chrono::milliseconds stop_poll_interval{50};
+    /** With a time limit: how often the supervisor asks about overdue jobs, and looks for the stop, which must reach the owner in time. */
+    static constexpr std::chrono::milliseconds poll_interval{50};
     /** A longer time would overflow the steady clock. */
     static constexpr std::chrono::milliseconds time_limit_max = std::chrono::hours(24 * 365 * 100);
     /** So many more handlers than there are workers may hang after their time limit. */
@@ -205,7 +209,7 @@ private:
         worker.partition = job.partition();
         worker.offset = job.offset();
         worker.started = Clock::now();
-        worker.revoked.reset();
+        worker.lost.reset();
         return true;
     }
 
@@ -237,13 +241,12 @@ private:
                 static_cast<void>(klog_subscription_close(jobs_.raw()));
             }
             if (count([](const Worker &worker) { return worker.is_active(); }) == 0) return;
-            if (time_limit_.count() > 0) until = std::min(until, Clock::now() + stop_poll_interval);
+            if (time_limit_.count() > 0) until = std::min(until, Clock::now() + poll_interval);
             changed_.wait_until(lock, until);
             if (time_limit_.count() > 0) spare_attempts(lock);
-            if (Clock::now() >= next_check) {
-                check_jobs(lock);
-                next_check = Clock::now() + job_check_interval;
-            }
+            const bool is_due = Clock::now() >= next_check;
+            check_jobs(lock, is_due);
+            if (is_due) next_check = Clock::now() + job_check_interval;
         }
     }
 
@@ -271,18 +274,27 @@ private:
         }
     }
 
-    /** Notes which jobs were revoked, and forgets the threads that have ended. */
-    void check_jobs(Lock &lock) {
+    /** Notes which jobs are lost, and forgets the threads that have ended. Only overdue jobs are checked unless the check is due. */
+    void check_jobs(Lock &lock, bool is_due) {
         for (Worker &worker : workers_) {
             const Clock::time_point started = worker.started;
-            if (!worker.is_watched() || worker.revoked || Clock::now() - started < job_check_interval) continue;
-            const klog_delivery delivery = worker.job.delivery;
-            lock.unlock();
-            const std::optional<bool> revoked = is_revoked(store_, delivery);
-            lock.lock();
+            if (!worker.is_watched() || worker.lost) continue;
+            const bool is_overdue = time_limit_.count() > 0 && Clock::now() - started >= time_limit_;
+            if (!is_overdue && (!is_due || Clock::now() - started < job_check_interval)) continue;
+            // The stop must not wait for an owner that hangs.
+            std::optional<bool> is_lost = true;
+            if (!is_overdue || !worker.job.is_stopping()) {
+                const klog_delivery delivery = worker.job.delivery;
+                lock.unlock();
+                is_lost = is_overdue ? has_ended(store_, delivery) : is_revoked(store_, delivery);
+                lock.lock();
+            }
             // Without an owner no replacement would get a job either. The next round asks again.
-            if (!revoked) break;
-            if (*revoked && worker.started == started && worker.job.own_changes == 0) worker.revoked = Clock::now();
+            if (!is_lost) break;
+            if (*is_lost && worker.started == started && (is_overdue || worker.job.own_changes == 0)) {
+                worker.lost = Clock::now();
+                worker.is_revoked = !is_overdue;
+            }
         }
         workers_.remove_if([](Worker &worker) {
             const bool is_done = worker.stage == Stage::Ended && worker.thread.joinable();
@@ -293,8 +305,8 @@ private:
 
     /** Returns when the handler will count as hung. */
     Clock::time_point replace_if_hung(Worker &worker) {
-        if (!worker.revoked && time_limit_.count() <= 0) return Clock::time_point::max();
-        const Clock::time_point hung = worker.revoked.value_or(worker.started + time_limit_) + hung_after;
+        if (!worker.lost) return Clock::time_point::max();
+        const Clock::time_point hung = *worker.lost + hung_after;
         if (Clock::now() < hung) return hung;
         worker.is_replaced = true;
         if (result_) note(guarded([&] { return replace(worker); }));
@@ -303,7 +315,7 @@ private:
 
     /** Fails if too many handlers hang. Time limits can pass without end, but each revoked job has cost an operator a call. */
     Result<void> replace(const Worker &last) {
-        const auto is_hung = [](const Worker &worker) { return worker.is_replaced && worker.stage == Stage::Handling && !worker.revoked; };
+        const auto is_hung = [](const Worker &worker) { return worker.is_replaced && worker.stage == Stage::Handling && !worker.is_revoked; };
         const std::size_t hung = count(is_hung);
         if (hung < hung_max_) {
             start_worker();
@@ -337,12 +349,13 @@ private:
 
     Result<void> nack(const Message &job, const Outcome &outcome) const {
         const klog_status status = outcome.status;
-        if (is_full(status)) return job.postpone(full_store_delay);
+        if (is_full(status)) return await_space(job, outcome.reason);
         if (status == KLOG_ERR_CANCELLED && running_job->is_stopping()) return job.postpone({});
         log_.claim_failure(job, outcome.reason);
         // The answer comes first, because a logger may block or exit.
         auto answered = job.retry(outcome.reason);
-        log_.note_failure(job, outcome.reason);
+        // A wait for space that the time limit has ended costs no attempt.
+        if (answered || status != KLOG_ERR_NOT_HELD) log_.note_failure(job, outcome.reason);
         return answered;
     }
 

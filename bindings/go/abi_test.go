@@ -42,7 +42,6 @@ var notCalled = map[string]string{
 
 // Constants of the header that this package does not use, each with the reason.
 var notUsed = map[string]string{
-	"KLOG_CALL_IN_HANDLER":               "KLOG_CALL_FOR_JOB supersedes it",
 	"KLOG_CALL_READ_AHEAD":               "a receive returns all its records to the caller at once",
 	"KLOG_APPEND_NONBLOCK":               "the runtime gives the processor of a call that blocks to another thread",
 	"KLOG_H":                             "guards the header",

@@ -30,7 +30,8 @@ type deliveryContext struct{}
 // asWrite adds to a call what a full store needs to know: how long the write can wait, and whose output it is.
 func asWrite(ctx context.Context, call storeCall) storeCall {
 	return func(with *C.klog_call, err *C.klog_error) C.klog_status {
-		if deadline, has := ctx.Deadline(); has {
+		// A job's time limit may pass later than its deadline says.
+		if deadline, has := ctx.Deadline(); has && !isTimeLimit(ctx, deadline) {
 			with.timeout_ms = millis(time.Until(deadline)) + deadlineSlackMS
 		}
 		if job, has := ctx.Value(deliveryContext{}).(*C.klog_delivery); has {

@@ -3,6 +3,7 @@ package klog_test
 import (
 	"bufio"
 	"context"
+	"errors"
 	"io"
 	"os"
 	"os/exec"
@@ -74,4 +75,26 @@ func TestWorkStopsWhileTheOwnerHangs(t *testing.T) {
 		t.Error("the acknowledgement waits without a limit")
 	}
 	expectError(t, owner.Signal(syscall.SIGCONT), nil)
+}
+
+func TestTheTimeOfASuspendedOwnerDoesNotCountAgainstATimeLimit(t *testing.T) {
+	if serveAsOwner(t) {
+		return
+	}
+	if testing.Short() {
+		t.Skip("with -short")
+	}
+	t.Parallel()
+	dir := t.TempDir()
+	owner := startOwner(t, dir)
+	store := storeAt(t, dir, nil)
+	jobs, results := topicOf(t, store, "t", klog.KindQueue), topicOf(t, store, "results", klog.KindHistory)
+	expectError(t, jobs.Work(within(t), "g", 1, func(ctx context.Context, _ *klog.Message) error {
+		expectError(t, stopProcess(owner), nil)
+		time.AfterFunc(5500*time.Millisecond, func() { _ = owner.Signal(syscall.SIGCONT) })
+		_, err := results.Send(ctx, nil, []byte("result"))
+		return errors.Join(err, ctx.Err())
+	}, &klog.SubscribeOptions{Attempts: 1, TimeLimit: 2 * time.Second, StopAtEnd: true}), nil)
+	expectEqual(t, unread(t, jobs.DeadLetters("g"), ""), "")
+	expectEqual(t, unread(t, results, ""), "result")
 }

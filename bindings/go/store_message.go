@@ -9,8 +9,10 @@ package klog
 import "C"
 
 import (
+	"cmp"
 	"bytes"
 	"context"
+	"errors"
 	"sync"
 	"time"
 )
@@ -82,6 +84,11 @@ func (m *Message) Postpone(delay time.Duration) error {
 	return m.nack(C.KLOG_NACK_POSTPONE, max(delay, 0), "")
 }
 
+// awaitSpace postpones a job whose handler has failed for lack of space. The store chooses the delay.
+func (m *Message) awaitSpace(reason string) error {
+	return m.nack(C.KLOG_NACK_POSTPONE, -1, cmp.Or(reason, "the store is full"))
+}
+
 func (m *Message) nack(how C.uint32_t, delay time.Duration, reason string) error {
 	return m.answering(func() error { return m.nackWithin(answerTimeoutMS, how, delay, reason) })
 }
@@ -95,8 +102,16 @@ func (m *Message) nackWithin(timeoutMS C.int64_t, how C.uint32_t, delay time.Dur
 // spareAttempt makes sure that the running attempt is not the last.
 func (m *Message) spareAttempt() error { return m.nack(C.KLOG_NACK_SPARE, 0, "") }
 
-func (m *Message) isRevoked(timeout time.Duration) (bool, error) {
-	call, err := C.klog_call{timeout_ms: millis(timeout)}, cError()
+// hasEnded returns whether the attempt of a job that has run for its time limit is over. It is not while the owner hangs.
+func (m *Message) hasEnded(timeout time.Duration) bool {
+	ended, err := m.askRevoked(timeout, C.KLOG_CALL_IN_HANDLER)
+	return ended || err != nil && !errors.Is(err, ErrTimedOut)
+}
+
+func (m *Message) isRevoked(timeout time.Duration) (bool, error) { return m.askRevoked(timeout, 0) }
+
+func (m *Message) askRevoked(timeout time.Duration, flags C.uint32_t) (bool, error) {
+	call, err := C.klog_call{timeout_ms: millis(timeout), flags: flags}, cError()
 	var revoked C.uint32_t
 	status := C.klog_store_is_revoked(m.store, &m.delivery, &call, &revoked, &err)
 	return revoked != 0, newError(status, &err)

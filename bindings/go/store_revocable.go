@@ -30,9 +30,9 @@ func (r *revocable) get() context.Context {
 	return r.inner
 }
 
-func (r *revocable) revoke() {
+func (r *revocable) end(cause error) {
 	r.get()
-	r.cancel(errRevoked)
+	r.cancel(cause)
 }
 
 func (r *revocable) Deadline() (time.Time, bool) { return r.parent.Deadline() }

@@ -13,6 +13,9 @@ import (
 // checkInterval is how often the jobs that have run for this long are checked.
 const checkInterval = 500 * time.Millisecond
 
+// overdueCheckInterval is how often those are checked that have run for their time limit.
+const overdueCheckInterval = 50 * time.Millisecond
+
 // hungAfter is how long after the end of its context a handler counts as hung.
 const hungAfter = time.Second
 
@@ -22,10 +25,10 @@ type runningJob struct {
 	// Copies, because the handler may change its Message.
 	delivery C.klog_delivery
 	offset   int64
-	// The handler's context is revocable, or a child of it with the time limit.
-	ctx       context.Context
+	// The handler's context.
 	revocable revocable
-	// release is nil without a time limit.
+	// limit is the parent of that context. It and release are nil without a time limit.
+	limit   *timeLimit
 	release func()
 	// ended is nil until the job is watched, which a quick handler never is.
 	ended chan struct{}
@@ -38,15 +41,14 @@ type runningJob struct {
 func newRunningJob(base context.Context, c *crew, job *Message) *runningJob {
 	r := &runningJob{crew: c, delivery: job.delivery, offset: job.Offset}
 	r.revocable.parent, r.revocable.job = base, r
-	r.ctx = &r.revocable
 	if c.timeLimit > 0 {
-		var cancel context.CancelFunc
-		r.ctx, cancel = context.WithTimeout(r.ctx, c.timeLimit)
+		r.limit = newTimeLimit(base, c.timeLimit)
+		r.revocable.parent = r.limit
 		// After the stop, the time limit must make no dead letter. The job's answer reports a lasting error.
 		unwatch := context.AfterFunc(c.ctx, func() { _ = r.job().spareAttempt() })
 		r.release = func() {
 			unwatch()
-			cancel()
+			r.revocable.end(nil)
 		}
 	}
 	return r
@@ -62,7 +64,7 @@ func (r *runningJob) job() *Message {
 // watch replaces the worker if the handler hangs. It returns when the handler has.
 func (r *runningJob) watch() {
 	if r.awaitHang() && !r.isSettled.Swap(true) {
-		r.crew.replace(r, errors.Is(context.Cause(r.ctx), errRevoked))
+		r.crew.replace(r, errors.Is(context.Cause(&r.revocable), errRevoked))
 	}
 }
 
@@ -77,18 +79,34 @@ func (r *runningJob) end() bool {
 	return !r.isSettled.Swap(true)
 }
 
-// awaitHang ends the handler's context if the job is revoked. It returns whether the handler hangs after that context has ended.
-func (r *runningJob) awaitHang() bool {
-	for r.ctx.Err() == nil {
-		// After an error the next check asks again.
-		if is, _ := r.job().isRevoked(checkInterval); is && r.ownChanges.Load() == 0 {
-			r.revocable.revoke()
+// check ends the handler's context if the job is revoked, or if its time limit has passed. It returns when to check again.
+func (r *runningJob) check() time.Duration {
+	left := checkInterval
+	if r.limit != nil {
+		left = min(left, time.Until(r.limit.deadline))
+	}
+	if left <= 0 {
+		// The stop must not wait for an owner that hangs, and the owner knows nothing of a bubble's clock.
+		if r.crew.isStopping() || isInBubble() || r.job().hasEnded(checkInterval) {
+			r.limit.expire()
 		}
+		return overdueCheckInterval
+	}
+	// After an error the next check asks again.
+	if is, _ := r.job().isRevoked(checkInterval); is && r.ownChanges.Load() == 0 {
+		r.revocable.end(errRevoked)
+	}
+	return left
+}
+
+// awaitHang returns whether the handler hangs after its context has ended.
+func (r *runningJob) awaitHang() bool {
+	for r.revocable.Err() == nil {
 		select {
 		case <-r.ended:
 			return false
-		case <-r.ctx.Done():
-		case <-time.After(checkInterval):
+		case <-r.revocable.Done():
+		case <-time.After(r.check()):
 		}
 	}
 	select {

@@ -370,7 +370,14 @@ func TestStoreWorkAnswersEachResultOfItsHandler(t *testing.T) {
 func TestStoreWorkEndsAHandlersContextAtTheTimeLimit(t *testing.T) {
 	jobs := topicOf(t, storeAt(t, t.TempDir(), nil), "jobs", klog.KindQueue, "slow")
 	expectError(t, jobs.Work(within(t), "g", 1, func(ctx context.Context, _ *klog.Message) error {
-		<-ctx.Done()
+		child, cancel := context.WithCancel(ctx)
+		defer cancel()
+		<-child.Done()
+		_, hasDeadline := child.Deadline()
+		expectEqual(t, hasDeadline, true)
+		for _, err := range []error{ctx.Err(), context.Cause(ctx), child.Err()} {
+			expectError(t, err, context.DeadlineExceeded)
+		}
 		return ctx.Err()
 	}, &klog.SubscribeOptions{Attempts: 1, TimeLimit: 20 * time.Millisecond, StopAtEnd: true}), nil)
 	expectEqual(t, unread(t, jobs.DeadLetters("g"), ""), "slow")

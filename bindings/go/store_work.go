@@ -17,9 +17,6 @@ import (
 	"time"
 )
 
-// fullStoreDelay postpones a job that failed for lack of space.
-const fullStoreDelay = 100 * time.Millisecond
-
 // extraHungMax is how many more handlers than there are workers may hang after their time limit.
 const extraHungMax = 16
 
@@ -37,7 +34,8 @@ type Handler func(ctx context.Context, job *Message) error
 // ctx, but of its calls only the waits for space end with ctx. To abort at a shutdown, a handler can use ctx itself and
 // return its error. That costs no attempt, nor does ErrLogFull. Any other failure after ctx is done makes no dead letter.
 //
-// The handler's context ends at opts.TimeLimit, and when its job is retried or discarded with any other context. A
+// The handler's context ends at opts.TimeLimit, not counting the time in which the store's owner could not answer. It
+// also ends when its job is retried or discarded with any other context. A
 // handler that still runs a second later is hung: another worker replaces it, and Work does not wait for it. If 16 more
 // handlers hang after their time limit than there are workers, Work fails with ErrTimedOut.
 func (t *Topic) Work(ctx context.Context, group string, workers int, handler Handler, opts *SubscribeOptions) error {
@@ -137,7 +135,7 @@ func (c *crew) work(isReplaced *bool) error {
 		own.done = job.delivery
 		running := newRunningJob(base, c, job)
 		watcher.begin(running)
-		c.run(running.ctx, job, func(result error) {
+		c.run(&running.revocable, job, func(result error) {
 			watcher.end()
 			if *isReplaced = !running.end(); !*isReplaced {
 				job, err = c.answer(own, job, result)
@@ -229,7 +227,7 @@ func (m *Message) finish(work context.Context, result error) error {
 	case work.Err() != nil && (errors.Is(result, work.Err()) || errors.Is(result, context.Cause(work))):
 		return m.Postpone(0)
 	case errors.Is(result, ErrLogFull) || errors.Is(result, ErrNoSpace):
-		return m.Postpone(fullStoreDelay)
+		return m.awaitSpace(result.Error())
 	default:
 		return m.Retry(result.Error())
 	}

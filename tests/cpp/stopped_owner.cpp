@@ -8,6 +8,7 @@
 #include <array>
 #include <csignal>
 #include <future>
+#include <thread>
 
 #include "store_check.hpp"
 
@@ -35,7 +36,8 @@ pid_t start_owner(const char *dir) {
 /* One call of work, whose first job ends when the owner is stopped. */
 class Work {
 public:
-    Work(const klog::Store &store, const char *name, Ending end, const std::shared_future<void> &is_stopped, const klog::Cancel *cancel) {
+    Work(const klog::Store &store, const char *name, Ending end, const std::shared_future<void> &is_stopped, const klog::Cancel *cancel,
+         std::chrono::milliseconds time_limit = {}) {
         const auto jobs = must(store.topic(name, KLOG_TOPIC_QUEUE));
         must(jobs.send("k", "v"));
         const auto handler = [this, end, is_stopped](const klog::Message &job) -> klog::Result<void> {
@@ -44,7 +46,7 @@ public:
             is_stopped.wait();
             return end(job);
         };
-        const klog::SubscribeOptions options{KLOG_SUBSCRIBE_STOP_AT_END, KLOG_START_EARLIEST, 0, 2, {0ms}};
+        const klog::SubscribeOptions options{KLOG_SUBSCRIBE_STOP_AT_END, KLOG_START_EARLIEST, 0, 2, {0ms}, time_limit};
         auto has_started = has_started_.get_future();
         ended_ = std::async(std::launch::async, [=] { return jobs.work("g", 1, handler, options, cancel).status(); });
         has_started.wait();
@@ -74,6 +76,11 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     Work failing(store, "failing", fail, is_stopped, nullptr);
     Work answering(store, "answering", [](const klog::Message &job) { return job.ack(); }, is_stopped, nullptr);
     Work cancelled(store, "cancelled", succeed, is_stopped, &cancel);
+    const Ending succeed_late = [](const klog::Message &) {
+        std::this_thread::sleep_for(25s);
+        return klog::Result<void>();
+    };
+    Work limited(store, "limited", succeed_late, is_stopped, nullptr, 20s);
     const auto plain = must(store.topic("plain", KLOG_TOPIC_QUEUE));
     must(plain.send("k", "v"));
     const auto loop = must(plain.subscribe("g"));
@@ -89,5 +96,7 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     CHECK(kill(owner, SIGCONT) == 0);
     CHECK(ack_gives_up && acked.get() == KLOG_ERR_TIMED_OUT);
     CHECK(!has_ended_early && returning.ends_with(KLOG_OK, 1) && failing.ends_with(KLOG_OK, 2) && answering.ends_with(KLOG_OK, 1));
+    // The time in which the owner was stopped does not count against a time limit.
+    CHECK(limited.ends_with(KLOG_OK, 1));
     CHECK(cancel_ends_the_wait && cancelled.ends_with(KLOG_ERR_TIMED_OUT, 1));
 }

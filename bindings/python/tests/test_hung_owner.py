@@ -196,3 +196,24 @@ def test_a_later_try_gets_only_the_rest_of_the_timeout():
     next(schedule)
     time.sleep(0.01)
     assert 1 <= next(schedule)[0] <= 59_990
+
+
+@pytest.mark.parametrize("form", ["threads", "asyncio"])
+def test_the_time_of_a_suspended_owner_does_not_count_against_a_time_limit(path, owner, form):
+    runs = []
+
+    def handle(job):
+        runs.append(job.offset)
+        pause(owner)
+        threading.Timer(3.5, owner.send_signal, [signal.SIGCONT]).start()
+        return time.sleep(3.7) if form == "threads" else asyncio.sleep(3.7)
+
+    with klog.open(path) as store:
+        jobs = store.topic("jobs", klog.QUEUE)
+        jobs.send("a")
+        options = {"attempts": 1, "time_limit": 2, "stop_at_end": True}
+        if form == "threads":
+            jobs.work("g", handle, **options)
+        else:
+            asyncio.run(aio.Topic(aio.Store(store), "jobs").work("g", handle, **options))
+        assert (runs, values(jobs.dead_letters("g"))) == ([0], [])

@@ -79,6 +79,41 @@ def test_a_handler_may_use_space_that_a_full_queue_leaves(store, jobs, form):
         full.send(BLOCK, timeout=0)
 
 
+@pytest.mark.parametrize("form", ["threads", "asyncio"])
+def test_a_wait_for_space_that_the_time_limit_ends_is_not_logged_as_a_failure(store, jobs, caplog, form):
+    full, attempts = full_queue(store), []
+    output = full if form == "threads" else aio.Topic(aio.Store(store), full.name)
+
+    def handle(job):
+        attempts.append(job.attempt)
+        return output.send(LARGE_BLOCK) if len(attempts) == 1 else None
+
+    jobs.send("a")
+    work(form, jobs, handle, time_limit=0.5, stop_at_end=True)
+    assert attempts == [1, 1]
+    assert "failed" not in caplog.text
+
+
+def test_a_job_that_a_full_table_refuses_is_reported_and_continues_with_a_higher_limit(store, jobs, caplog, pool):
+    results = store.topic("results", klog.TABLE, max_bytes=256 << 10)
+    with suppress(klog.FullError):
+        for key in range(1000):
+            results.send(BLOCK, key=str(key))
+    jobs.send("a")
+    runs = []
+
+    def handle(job):
+        runs.append(job.attempt)
+        results.send(BLOCK, key="result")
+
+    worked = pool.submit(jobs.work, "mail", handle, delays=[3600], stop_at_end=True)
+    until(lambda: "cannot store its output" in caplog.text)
+    assert "topic results" in store.status().topics["jobs"].groups["mail"].blocked_by
+    store.topic("results", klog.TABLE, max_bytes=1 << 20)
+    worked.result(60)
+    assert runs == [1, 1]
+
+
 def test_a_task_is_cancelled_at_its_time_limit(jobs, caplog):
     jobs.send("a")
     work("asyncio", jobs, lambda job: asyncio.Event().wait(), attempts=2, delays=[0], time_limit=0.02, stop_at_end=True)

@@ -16,7 +16,6 @@ from ._warnings import logger
 
 _Job = TypeVar("_Job", bound=StoredRecord)
 
-_FULL_DELAY_SECONDS = 0.1
 # How long after its time limit, or after its job was revoked, a handler counts as hung.
 HUNG_AFTER_SECONDS = 1
 # So many more handlers than there are workers may hang.
@@ -67,10 +66,10 @@ def describe(failure: BaseException) -> str:
 
 def postpone_if_full(job: StoredRecord, failure: BaseException) -> bool:
     """A full store costs no attempt. Returns whether that has caused the failure."""
-    is_full = any(isinstance(cause, FullError) for cause in causes(failure))
-    if is_full:
-        job._nack(lib.KLOG_NACK_POSTPONE, "", _FULL_DELAY_SECONDS)
-    return is_full
+    refusal = next((cause for cause in causes(failure) if isinstance(cause, FullError)), None)
+    if refusal is not None:
+        job._await_space(describe(refusal))
+    return refusal is not None
 
 
 def _place(job: StoredRecord) -> str:
@@ -86,6 +85,9 @@ def _retry_with_traceback(job: StoredRecord, failure: BaseException) -> None:
             job._nack(lib.KLOG_NACK_RETRY, reason, 0)
             claim.arrival.wait(_WARNING_SECONDS)
             message = claim.message or message
+    except NotHeldError:
+        message = f"the handler of the job at {_place(job)} failed after its attempt had ended: {reason}"
+        raise
     finally:
         logger.warning("%s", message, exc_info=failure)
 
@@ -143,7 +145,8 @@ class Outcomes:
         class_name = type(failure).__module__, type(failure).__qualname__
         if self._is_stopping() and any(isinstance(cause, Cancelled) for cause in causes(failure)):
             job._nack(lib.KLOG_NACK_POSTPONE, "", 0)
-        elif class_name in self._traced:
+        # These follow from the end of the attempt, which the library reports if it counts.
+        elif class_name in self._traced or isinstance(failure, NotHeldError) or is_task_cancellation(failure):
             job._nack(lib.KLOG_NACK_RETRY, describe(failure), 0)
         else:
             self._traced.add(class_name)
@@ -151,7 +154,7 @@ class Outcomes:
 
     def abandon(self, running: RunningJob, has_ended: Callable[[], bool]) -> None:
         """Counts a handler as hung. Raises TimedOutError if too many are after their time limit."""
-        hung = self._hung if running.revoked_at is None else self._revoked
+        hung = self._revoked if running.is_revoked else self._hung
         hung.add(has_ended)
         hung -= {other for other in hung.copy() if other()}
         if hung is self._hung and len(hung) >= self._hung_max:

@@ -72,7 +72,14 @@ class StoredRecord(_native.Fields):
     def _nack(self, how: int, reason: str, delay: Duration, timeout: Duration | None = None) -> None:
         if how == lib.KLOG_NACK_RETRY and (is_stopping := work_is_stopping.get()) and is_stopping():
             how = lib.KLOG_NACK_IN_SHUTDOWN
-        answer = how, _arguments.milliseconds(delay, "delay"), *_arguments.text(reason, "reason")
+        self._end_attempt(how, _arguments.milliseconds(delay, "delay"), reason, timeout)
+
+    def _await_space(self, reason: str) -> None:
+        """Postpones a job whose handler has failed for lack of space. The store chooses the delay."""
+        self._end_attempt(lib.KLOG_NACK_POSTPONE, -1, reason, None)
+
+    def _end_attempt(self, how: int, delay_ms: int, reason: str, timeout: Duration | None) -> None:
+        answer = how, delay_ms, *_arguments.text(reason, "reason")
         request(lib.klog_store_nack, self._topic.store._handle().store, self._token(), *answer, timeout=timeout)
 
 

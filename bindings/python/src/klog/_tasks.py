@@ -21,7 +21,7 @@ from ._native import lib
 from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
 from ._pool import Pool
 from ._records import StoredRecord, enter_handler, leave_handler
-from ._running import CHECK_SECONDS, RunningJob, check_all, running_job, spare_attempts
+from ._running import CHECK_SECONDS, OVERDUE_CHECK_SECONDS, RunningJob, check_all, running_job, spare_attempts
 from ._subscription import M, Receiver
 from ._work import Jobs
 
@@ -180,15 +180,24 @@ async def _handle(handler: Callable[[M], object], job: M) -> Outcome:
 
 
 async def _finish(
-    running: asyncio.Task[Outcome], revoked: asyncio.Future[None], time_limit: float | None
+    running: asyncio.Task[Outcome],
+    revoked: asyncio.Future[None],
+    time_limit: float | None,
+    await_loss: Callable[[], Coroutine[Any, Any, None]],
 ) -> Outcome | None:
-    """Waits for a handler, and cancels it at its time limit or when its job is revoked. Returns None if it hangs.
+    """Waits for a handler, and cancels it when its job is lost. Returns None if it hangs.
 
     The handler has a task of its own, so that a stray cancellation there cannot be mistaken for that of the work.
     """
     try:
         events: list[asyncio.Future[Any]] = [running, revoked]
-        await asyncio.wait(events, timeout=time_limit, return_when=asyncio.FIRST_COMPLETED)
+        done, _ = await asyncio.wait(events, timeout=time_limit, return_when=asyncio.FIRST_COMPLETED)
+        if not done:
+            timed_out = asyncio.create_task(await_loss())
+            try:
+                await asyncio.wait([*events, timed_out], return_when=asyncio.FIRST_COMPLETED)
+            finally:
+                timed_out.cancel()
         if running.cancel():
             await asyncio.wait([running], timeout=HUNG_AFTER_SECONDS)
     except asyncio.CancelledError:
@@ -204,11 +213,19 @@ async def _watch(active: dict[RunningJob, asyncio.Future[None]], executor: Execu
     """Completes the future of each job that is revoked."""
     while True:
         await asyncio.sleep(CHECK_SECONDS)
-        if doubtful := [running for running in active if running.is_doubtful()]:
+        if doubtful := [running for running in active if running.is_doubtful() and not running.is_overdue()]:
             await call_on(executor, partial(check_all, doubtful))
         for running in doubtful:
-            if running.revoked_at is not None and running in active:
+            if running.lost_at is not None and running in active and not active[running].done():
                 active[running].set_result(None)
+
+
+async def _await_loss(running: RunningJob, executor: Executor | None, jobs: Jobs[M]) -> None:
+    """Asks about an overdue job until it is lost. The stop must not wait for an owner that hangs."""
+    while running.lost_at is None and not jobs.is_stopping():
+        await call_on(executor, partial(check_all, [running]))
+        if running.lost_at is None:
+            await asyncio.sleep(OVERDUE_CHECK_SECONDS)
 
 
 async def run(receiver: Receiver[M], handler: Callable[[M], object], workers: int, stop: asyncio.Event) -> None:
@@ -231,11 +248,12 @@ async def run(receiver: Receiver[M], handler: Callable[[M], object], workers: in
         ready: M | None = None
         while job := ready or await wait(events, receiver.topic.name, jobs.claim, -1, executor, jobs):
             ready = None
-            running = RunningJob(job)
+            running = RunningJob(job, receiver.time_limit)
             running_job.set(running)
             active[running] = asyncio.get_running_loop().create_future()
             task = asyncio.create_task(_handle(handler, job))
-            outcome = await _finish(task, active[running], receiver.time_limit)
+            await_loss = partial(_await_loss, running, executor, jobs)
+            outcome = await _finish(task, active[running], receiver.time_limit, await_loss)
             is_revoked = active.pop(running).done()
             if outcome is None:
                 outcomes.abandon(running, task.done)

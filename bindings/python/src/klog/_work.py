@@ -140,7 +140,7 @@ class _Crew:
         job: Message | None = None
         try:
             while job := job or receiver.handle.events.wait(receiver.topic.name, jobs.claim, -1, line=jobs):
-                running = worker.running = RunningJob(job)
+                running = worker.running = RunningJob(job, receiver.time_limit)
                 running_job.set(running)
                 outcome = _handle(self._handler, job)
                 worker.running = None
@@ -162,7 +162,10 @@ class _Crew:
             self._start_inquiry()
         for worker in self._workers.copy():
             job = worker.running
-            if job and self._is_hung(job):
+            # The stop must not wait for an owner that hangs.
+            if job and job.is_overdue() and self._jobs.is_stopping():
+                job.lose()
+            if job and job.lost_at is not None and monotonic() - job.lost_at >= HUNG_AFTER_SECONDS:
                 self._replace(worker, job)
         # If no thread can start, the next round tries again.
         with suppress(RuntimeError):
@@ -173,9 +176,9 @@ class _Crew:
     def _start_inquiry(self) -> None:
         running = [job for worker in self._workers if (job := worker.running)]
         to_spare = running if self._receiver.time_limit is not None and self._jobs.is_stopping() else []
-        doubtful = []
-        if monotonic() - self._checked >= CHECK_SECONDS:
-            doubtful = [job for job in running if job.is_doubtful()]
+        is_due = monotonic() - self._checked >= CHECK_SECONDS
+        doubtful = [job for job in running if job.is_doubtful() and (is_due or job.is_overdue())]
+        if is_due:
             self._checked = monotonic()
 
         def inquire() -> None:
@@ -184,11 +187,6 @@ class _Crew:
 
         if to_spare or doubtful:
             self._inquirer.submit(inquire)
-
-    def _is_hung(self, running: RunningJob) -> bool:
-        limit = self._receiver.time_limit
-        lost_at = running.revoked_at or (limit and running.started + limit)
-        return lost_at is not None and monotonic() - lost_at >= HUNG_AFTER_SECONDS
 
     def _replace(self, worker: _Worker, running: RunningJob) -> None:
         worker.is_replaced = running.settle()

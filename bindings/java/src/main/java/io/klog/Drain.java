@@ -49,7 +49,7 @@ final class Drain {
     private static void fail(Message job, Throwable thrown) {
         try {
             if (Workers.isFull(thrown)) {
-                job.postpone(Workers.FULL_STORE_DELAY);
+                job.awaitSpace(Workers.describe(thrown));
             } else {
                 job.retry(Workers.describe(thrown));
             }

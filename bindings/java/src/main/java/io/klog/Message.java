@@ -227,9 +227,30 @@ public final class Message {
                 StoreCall.in(frame, timeoutMs, 0, 0), frame.error()));
     }
 
+    /** Postpones a job whose handler has failed for lack of space. The store chooses the delay. */
+    void awaitSpace(String reason) {
+        nack(Layout.NACK_POSTPONE, -1, reason == null || reason.isEmpty() ? "the store is full" : reason);
+    }
+
     /** Whether an operator has retried or discarded the job. */
     boolean isRevoked(long timeoutMs) {
-        return Call.number((calls, frame) -> calls.storeIsRevoked(store.handle.id, in(frame), StoreCall.in(frame, timeoutMs, 0, 0),
+        return isRevoked(timeoutMs, 0);
+    }
+
+    /** Whether the attempt of a job that has run for its time limit is over. Throws only if the owner does not answer. */
+    boolean hasEnded(long timeoutMs) {
+        try {
+            return isRevoked(timeoutMs, Layout.CALL_IN_HANDLER);
+        } catch (KlogException | IllegalStateException failed) {
+            if (failed instanceof KlogException && ((KlogException) failed).status() == Status.TIMED_OUT) {
+                throw failed;
+            }
+            return true;
+        }
+    }
+
+    private boolean isRevoked(long timeoutMs, int flags) {
+        return Call.number((calls, frame) -> calls.storeIsRevoked(store.handle.id, in(frame), StoreCall.in(frame, timeoutMs, 0, flags),
                 frame.number(), frame.error())) != 0;
     }
 

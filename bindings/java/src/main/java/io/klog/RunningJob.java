@@ -3,12 +3,17 @@ package io.klog;
 import java.util.concurrent.TimeUnit;
 import java.util.function.LongSupplier;
 
-/** A job while its handler runs. It is <i>revoked</i> if an operator retries or discards it meanwhile. */
+/**
+ * A job while its handler runs. It is <i>revoked</i> if an operator retries or discards it meanwhile. It is <i>overdue</i> once it has
+ * run for its time limit by this process's clock. Only the owner decides that the limit has passed, because it may have stalled.
+ */
 final class RunningJob {
     /** Set only in a handler. */
     static final ThreadLocal<RunningJob> CURRENT = new ThreadLocal<>();
     /** How often the jobs that have run for this long are checked. */
     static final long CHECK_MS = 500;
+    /** How often the overdue ones are. */
+    private static final long OVERDUE_CHECK_MS = 50;
     /** How long a handler may run after its interrupt before its worker is replaced. */
     private static final long HUNG_AFTER_MS = 1000;
 
@@ -83,19 +88,27 @@ final class RunningJob {
         }
     }
 
+    /** Interrupts the handler if its time limit has passed. Throws if the owner does not answer, for which a stop does not wait. */
+    void checkTimeLimit(long timeLimitMs, boolean isStopping) {
+        if (isUndisturbed() && ageMs() >= timeLimitMs && (isStopping || job.hasEnded(CHECK_MS))) {
+            synchronized (this) {
+                if (isUndisturbed()) {
+                    interrupt();
+                }
+            }
+        }
+    }
+
     private void interrupt() {
         interruptedMs = ageMs();
         thread.interrupt();
     }
 
-    /** Interrupts the handler at its time limit, of which 0 means none. Returns the time until the next step, or 0 if it is hung. */
-    synchronized long enforce(long timeLimitMs) {
+    /** Returns the time until the next step, or 0 if the handler is hung. A time limit of 0 means none. */
+    synchronized long untilNextStepMs(long timeLimitMs) {
         if (isUndisturbed()) {
             long leftMs = timeLimitMs == 0 ? Long.MAX_VALUE : timeLimitMs - ageMs();
-            if (leftMs > 0) {
-                return leftMs;
-            }
-            interrupt();
+            return leftMs > 0 ? leftMs : OVERDUE_CHECK_MS;
         }
         return isSettled ? Long.MAX_VALUE : Math.max(0, interruptedMs + HUNG_AFTER_MS - ageMs());
     }

@@ -17,7 +17,6 @@ import java.util.logging.Level;
 
 /** The threads of one call of {@link Topic#work}. When one ends, all do. The calling thread supervises them. */
 final class Workers {
-    static final Duration FULL_STORE_DELAY = Duration.ofMillis(100);
     /** A chain of causes can be circular. */
     private static final int MAX_CAUSES = 16;
     /** A shorter time limit is enforced this late at most. */
@@ -140,11 +139,14 @@ final class Workers {
             // A time limit must make no dead letter either.
             forRunningJobs(running -> running.job.spareAttempt(RunningJob.CHECK_MS));
         }
+        if (timeLimitMs > 0) {
+            forRunningJobs(running -> running.checkTimeLimit(timeLimitMs, isStopping()));
+        }
         // A job that starts during the wait has at least this long.
         long waitMs = timeLimitMs == 0 ? RunningJob.CHECK_MS : Math.min(RunningJob.CHECK_MS, Math.max(timeLimitMs, POLL_MS_MIN));
         for (Worker worker : new ArrayList<>(workers)) {
             RunningJob running = worker.running;
-            long leftMs = running == null ? waitMs : running.enforce(timeLimitMs);
+            long leftMs = running == null ? waitMs : running.untilNextStepMs(timeLimitMs);
             if (leftMs > 0) {
                 waitMs = Math.min(waitMs, leftMs);
             } else if (running.settle()) {
@@ -266,7 +268,7 @@ final class Workers {
             } else if (isStopping() && (isFull(thrown) || isCancellation(thrown))) {
                 job.postpone(Duration.ZERO);
             } else if (isFull(thrown)) {
-                job.postpone(FULL_STORE_DELAY);
+                job.awaitSpace(describe(thrown));
             } else {
                 Level first = thrown instanceof Error ? Level.SEVERE : Level.WARNING;
                 job.store.logger.log(traced.add(thrown.getClass()) ? first : Level.FINE, "a handler failed: " + job, thrown);

@@ -89,6 +89,29 @@ class HungOwnerTest {
     }
 
     @Test
+    void theTimeOfASuspendedOwnerDoesNotCountAgainstATimeLimit(@TempDir Path dir) throws Exception {
+        Process owner = startOwner(dir);
+        try (Store store = Store.open(dir)) {
+            Topic topic = store.topic("t", TopicKind.QUEUE);
+            topic.send("k", "v");
+            AtomicInteger finished = new AtomicInteger();
+            topic.work("g", 1, job -> {
+                try {
+                    pause(owner, store);
+                    Thread.sleep(2500);
+                } finally {
+                    Here.run(List.of("sh", "-c", "kill -CONT " + owner.pid()));
+                }
+                finished.incrementAndGet();
+            }, new SubscribeOptions().attempts(1).timeLimit(Duration.ofSeconds(3)).stopAtEnd(true));
+            assertEquals(1, finished.get());
+            assertEquals(0, topic.requeue("g"));
+        } finally {
+            owner.destroyForcibly().waitFor();
+        }
+    }
+
+    @Test
     void anUpdateDoesNotAskTheOwnerAgainAfterAReadTimesOut(@TempDir Path dir) throws Exception {
         Process owner = startOwner(dir);
         try (Store store = Store.open(dir)) {
