@@ -1,5 +1,6 @@
 //! Stores for tests: on the real file system, as the owner and as a client, and on a simulated machine.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::path::Path;
 use std::process::Command;
@@ -315,6 +316,21 @@ impl Sim {
                 assert_eq!(lost.unwrap(), [], "{entry:?}");
             }
         }
+    }
+
+    /// The bytes of each directory or file of the store that has more than a few blocks.
+    pub(crate) fn describe_files(&self) -> String {
+        let mut sizes = BTreeMap::<_, usize>::new();
+        let dir = Path::new(&self.dir);
+        for (path, content) in self.fs.files_below(dir) {
+            let name = path.strip_prefix(dir).unwrap().iter().next().unwrap();
+            *sizes.entry(name.to_owned()).or_default() += content.len();
+        }
+        sizes.retain(|_, bytes| *bytes > 16_384);
+        format!(
+            "{} bytes in files, mostly {sizes:?}",
+            self.fs.bytes_used_below(Path::new("/"))
+        )
     }
 
     pub(crate) fn start(&self) -> SimProcess {

@@ -5,7 +5,7 @@
 //!
 //! `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number. `KLOG_SEED_PERCENT` runs a share of the usual number, and
 //! `KLOG_SECONDS` runs seeds for that long instead. The test stops at the fifth failing seed, unless `KLOG_KEEP_GOING` is set.
-//! The tests in [`space`], [`clocks`] and [`suspects`] obey the same variables.
+//! The tests in [`space`], [`clocks`], [`stalls`] and [`suspects`] obey the same variables.
 
 mod backlog;
 mod calls;
@@ -21,6 +21,7 @@ mod operator;
 mod situations;
 mod snapshots;
 mod space;
+mod stalls;
 mod suspects;
 mod syncs;
 mod timers;

@@ -1,6 +1,5 @@
 //! The processes and the disk of a trial, and the two rules for a call: it may be refused, or it must succeed.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use klog::io::Volume;
@@ -106,18 +105,6 @@ impl Machine {
 
     fn used_bytes(&self) -> u64 {
         self.sim.fs.bytes_used_below(Path::new("/"))
-    }
-
-    /// The bytes of each directory or file of the store that has more than a few blocks.
-    pub(super) fn describe_files(&self) -> String {
-        let mut sizes = BTreeMap::<_, usize>::new();
-        let dir = Path::new(&self.sim.dir);
-        for (path, content) in self.sim.fs.files_below(dir) {
-            let name = path.strip_prefix(dir).unwrap().iter().next().unwrap();
-            *sizes.entry(name.to_owned()).or_default() += content.len();
-        }
-        sizes.retain(|_, bytes| *bytes > 16_384);
-        format!("{} bytes in files, mostly {sizes:?}", self.used_bytes())
     }
 
     /// Lets the neighbour take all free space, unless it has arrived before.

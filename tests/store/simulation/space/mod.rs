@@ -71,7 +71,7 @@ struct Trial {
 impl Drop for Trial {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            println!("{}", self.machine.describe_files());
+            println!("{}", self.machine.sim.describe_files());
             print_failure(self.seed, &self.shape, &self.trace);
         }
     }

@@ -48,7 +48,7 @@ struct Pipeline {
 impl Drop for Pipeline {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let trace = [self.machine.describe_files(), self.last_refusal.clone()];
+            let trace = [self.machine.sim.describe_files(), self.last_refusal.clone()];
             print_failure(self.seed, &self.app, &trace);
         }
     }
