@@ -157,7 +157,6 @@ fn replaced_values_do_not_bring_a_table_near_its_own_limit() {
     let (site, store) = Site::new();
     let mut options = TopicOptions::default();
     options.max_bytes = klog::store::Setting::Limit(10 << 20);
-    options.config = vec![("min.cleanable.dirty.ratio".into(), "0.99".into())];
     let table = store
         .declare("profiles", Some(TopicKind::Table), &options, NOW)
         .unwrap();

@@ -109,13 +109,14 @@ const OWNERS: [Owner; 3] = [
         helpers_call: "",
         parts: &[
             ("context", "Context", ""),
-            ("clock", "", ""),
+            ("clock", "", "context"),
             ("sessions", "Sessions Session Isolations", "context"),
             ("upkeep", "Upkeep Signal KeyWaiters", "context sessions"),
             ("gate", "Gate", "context upkeep"),
             ("read", "Cursors", "sessions"),
             ("continuation", "", ""),
             ("space", "", "read"),
+            ("grace", "Grace", "context"),
             ("fullness", "Fullness", "context space"),
             (
                 "topics",
@@ -178,10 +179,11 @@ const OWNERS: [Owner; 3] = [
                 "Administration",
                 "context upkeep read space topics admission views receipts commits queue groups timers write",
             ),
+            ("obsolete", "", "read space topics"),
             (
                 "report",
                 "Reports",
-                "context read space fullness topics queue groups timers jobs",
+                "context read fullness topics queue groups timers jobs obsolete",
             ),
             (
                 "repeats",

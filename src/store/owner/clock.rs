@@ -8,7 +8,7 @@
 //!    due time. It counts until the clock has [*returned*](has_returned) to that moment.
 //! 3. A delay or an interval also ends once its whole length has elapsed on the monotonic clock since this owner first saw it.
 
-use super::context::Context;
+use crate::store::owner::context::Context;
 
 /// A clock that is further behind is suspect, as in cron. A smaller step back only delays.
 const SUSPECT_MS: i64 = 3 * 3_600_000;
@@ -19,6 +19,7 @@ const STEP_MS_MIN: i64 = 1000;
 
 /// One moment on each clock.
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_field_names, reason = "the postfix is their unit")]
 pub(crate) struct Now {
     pub(crate) wall_ms: i64,
     pub(crate) monotonic_ms: i64,

@@ -6,8 +6,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use super::context::Context;
 use crate::manager::read_store_file;
+use crate::store::owner::context::Context;
 
 #[derive(Default)]
 pub(super) struct Grace {

@@ -176,10 +176,10 @@ impl Quota {
                 request,
             };
             if let Err(refusal) = manager.free_topic_space(full, need) {
-                if write.kind != WriteKind::Settles
-                    || !refusal.lacks_space()
-                    || !state.fits(logs, 0, tolerated(logs, limit + excess))
-                {
+                let is_tolerated = write.kind == WriteKind::Settles
+                    && refusal.lacks_space()
+                    && state.fits(logs, 0, tolerated(logs, limit + excess));
+                if !is_tolerated {
                     return Err(refusal);
                 }
             }
