@@ -162,7 +162,7 @@ fn replaced_values_do_not_bring_a_table_near_its_own_limit() {
         .unwrap();
     let write = |keys: std::ops::Range<u32>| {
         for key in keys {
-            table.send(key.to_string(), [0; 50_000]).unwrap();
+            table.send(key.to_string(), vec![0; 50_000]).unwrap();
         }
     };
     write(0..90);

@@ -146,7 +146,7 @@ fn a_table_beyond_its_lowered_limit_takes_smaller_values_but_no_new_key() {
     let limit_to = |bytes| {
         let limit = Setting::Limit(bytes);
         declare(process.store(), "t", Table, |options| {
-            options.max_bytes = limit
+            options.max_bytes = limit;
         })
         .unwrap()
     };

@@ -1,7 +1,9 @@
 //! A job that cannot store its output backs off, says so, and continues once there is space.
 
 use klog::TopicKind::{self, History, Queue, Ring, Table};
-use klog::store::{Message, Nack, Retries, Setting, SimProcess, Subscription, Topic, admin};
+use klog::store::{
+    Message, Nack, Retries, Setting, SimProcess, StoreOptions, Subscription, Topic, admin,
+};
 use klog::{Patience, Store};
 
 use crate::setup::*;
@@ -19,7 +21,7 @@ fn store_one(topic: &Topic, key: &str, patience: &Patience<'_>) -> klog::Result<
 fn fill(topic: &Topic) -> usize {
     let patience = Patience::NONE.in_handler(true);
     let fits = |key: &usize| store_one(topic, &key.to_string(), &patience).is_ok();
-    (0..).take_while(fits).count()
+    (0..10_000).take_while(fits).count()
 }
 
 fn set_own_limit(store: &Store, kind: TopicKind, bytes: u64) -> Topic {
@@ -167,7 +169,7 @@ fn jobs_wait_until_the_store_has_space() {
 #[test]
 fn an_earlier_owner_postpones_the_job() {
     let sim = Sim::new();
-    let _owner = sim.machine.start_old(&Default::default()).unwrap();
+    let _owner = sim.machine.start_old(&StoreOptions::default()).unwrap();
     let process = sim.start();
     let queue = process.store().topic("q", Queue).unwrap();
     send(&queue, "a");
