@@ -30,7 +30,11 @@ static void replay(klog_log log, int64_t time_ms) {
     must(klog_cursor_open(log, first.offset, NULL, &cursor, &err));
     while ((status = klog_cursor_next(cursor, &record, 1, &result, &err)) != KLOG_ERR_END) {
         must(status);
-        printf("%" PRId64 " %.*s\n", record.timestamp_ms, (int)record.value_len, (const char *)record.value);
+        printf("%" PRId64 " ", record.timestamp_ms);
+        if (record.value != NULL) {
+            fwrite(record.value, 1, (size_t)record.value_len, stdout);
+        }
+        putchar('\n');
     }
     klog_cursor_close(cursor);
 }

@@ -16,7 +16,8 @@ def run_next(queues: Sequence[klog.Subscription], handler: Callable[[klog.Messag
             continue
         with suppress(klog.NotHeldError):  # Someone else has retried or discarded the job.
             try:
-                handler(job)
+                with job.handling():  # So that it can store its output in a full store.
+                    handler(job)
             except Exception as failure:
                 job.retry(repr(failure))
             else:

@@ -5,6 +5,7 @@ import runpy
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from functools import partial
 
 import pytest
@@ -58,6 +59,17 @@ def test_an_urgent_job_keeps_its_priority_after_a_crash(path):
     program = "from priorities import run_next\nrun_next([store.topic('urgent').subscribe('mail', work=True)], kill)"
     run_until_killed(path, program)
     assert run("priorities", path) == ["b'interrupted'", "b'password reset'", "b'old'", "b'newsletter'"]
+
+
+def test_a_job_of_a_full_store_can_send_a_job_to_its_own_queue(path):
+    with klog.open(path, max_bytes=4 << 20) as store:
+        bulk = store.topic("bulk", klog.QUEUE)
+        with suppress(klog.FullError):
+            while True:
+                bulk.send(bytes(20_000), timeout=0)
+        sent = []
+        run_next([bulk.subscribe("mail", work=True)], lambda job: sent.append(bulk.send(bytes(20_000), timeout=0)))
+        assert sent
 
 
 def test_priorities_hold_in_a_second_process(path):

@@ -43,7 +43,7 @@ pub(crate) struct RepairArgs {
     /// Carry out the plan. The directory's broker or application must be stopped.
     #[arg(long)]
     apply: bool,
-    /// The folder for what is cut; not inside of DIR. DIR.quarantine-TIME without it.
+    /// Move removed data to this folder, outside DIR [default: DIR.quarantine-TIME]
     #[arg(long, value_name = "PATH")]
     quarantine: Option<PathBuf>,
     /// Drop only the corrupt batches and keep all others at their offsets. Use it when no replica has the records.
