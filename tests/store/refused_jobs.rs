@@ -143,6 +143,20 @@ fn jobs_continue_once_keys_are_deleted_from_their_table() {
 }
 
 #[test]
+fn space_for_one_result_runs_one_job() {
+    let application = Application::start("/one", Way::Send);
+    let out = set_own_limit(application.process.store(), Table, 2 << 20);
+    fill(&out);
+    application.assert_backs_off("one result");
+    for key in 0..5 {
+        let tombstone = vec![Message::tombstone(key.to_string())];
+        out.send_all(tombstone, NOW).unwrap();
+        assert!(application.work_for(3000) <= 2);
+    }
+    assert!(application.status().lag <= JOBS as u64 - 4);
+}
+
+#[test]
 fn jobs_wait_until_the_store_has_space() {
     for kind in [Table, History, Queue, Ring] {
         for is_raised in [false, true] {

@@ -15,7 +15,7 @@ use super::state::delay_after;
 use super::stored::Change;
 use crate::io::Request;
 use crate::log::Losses;
-use crate::sorted::SortedMap;
+use crate::sorted::OrderBy;
 use crate::store::owner::topics::{Topic, TopicWrite};
 use crate::store::{Nack, Retries};
 
@@ -23,6 +23,8 @@ use crate::store::{Nack, Retries};
 const CHECK_INTERVAL_MS: i64 = 500;
 /// A check can cost a compaction, so the group also works for this multiple of its duration before the next.
 const WORK_PER_CHECK: i64 = 4;
+/// Space for one write must not run all jobs again. So the first check that finds some releases one, and each further one this many times more.
+const RELEASE_GROWTH: usize = 8;
 
 /// What a refused write needs under the bound that has refused it.
 #[derive(Clone)]
@@ -75,6 +77,8 @@ pub(super) struct Refusals {
     by_job: BTreeMap<JobId, Refused>,
     /// On the monotonic clock.
     next_check_ms: i64,
+    /// How many checks in a row have found space.
+    good_checks: u32,
     latest_reason: String,
 }
 
@@ -109,34 +113,41 @@ impl Refusals {
         change.jobs_mut().defer(id, deferral);
     }
 
-    /// Ends the deferrals under each bound that has space for the smallest write that it has refused. Returns whether there were any.
+    /// Ends some deferrals under each bound that has space for the smallest write that it has refused. Returns whether there were any.
     pub(super) fn check_for_space(&mut self, change: &mut Change<'_>) -> bool {
         if self.by_job.is_empty() || change.context().monotonic().0 < self.next_check_ms {
             return false;
         }
         let start_ms = change.context().monotonic().0;
         self.by_job.retain(|id, _| change.jobs().get(*id).is_some());
-        let mut smallest = SortedMap::new();
+        let mut deferred = Vec::new();
         for (id, refused) in &self.by_job {
             if let Some(shortage) = &refused.shortage
                 && change.jobs().is_deferred(*id)
             {
-                let least = smallest.entry(shortage.bound()).or_insert(shortage);
-                if shortage.bytes() < least.bytes() {
-                    *least = shortage;
-                }
+                deferred.push((*id, shortage));
             }
         }
-        smallest.retain(|_, shortage| !shortage.lasts(change));
-        let freed: Vec<_> = smallest.keys().copied().collect();
-        for (id, refused) in &mut self.by_job {
-            let is_freed = |shortage: &mut Shortage| freed.contains(&shortage.bound());
-            if change.jobs().is_deferred(*id) && refused.shortage.take_if(is_freed).is_some() {
-                change.jobs_mut().defer(*id, Duration::ZERO);
+        deferred.order_by_key(|(_, shortage)| (shortage.bound(), shortage.bytes()));
+        let count = RELEASE_GROWTH.saturating_pow(self.good_checks);
+        let mut released = Vec::new();
+        for jobs in deferred.chunk_by(|(_, a), (_, b)| a.bound() == b.bound()) {
+            let (_, smallest) = jobs[0];
+            if !smallest.lasts(change) {
+                released.extend(jobs.iter().take(count).map(|(id, _)| *id));
             }
         }
+        for id in &released {
+            self.note(*id, None);
+            change.jobs_mut().defer(*id, Duration::ZERO);
+        }
+        self.good_checks = if released.is_empty() {
+            0
+        } else {
+            self.good_checks + 1
+        };
         let end_ms = change.context().monotonic().0;
         self.next_check_ms = end_ms + CHECK_INTERVAL_MS.max((end_ms - start_ms) * WORK_PER_CHECK);
-        !freed.is_empty()
+        !released.is_empty()
     }
 }
