@@ -42,6 +42,19 @@ fn a_stalled_sync_of_another_call_ends_no_time_limit() {
 }
 
 #[test]
+fn a_stalled_declaration_ends_no_time_limit() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    send(&queue, "a");
+    let member = worker(&queue, &limited_to(4000));
+    let job = member.receive(NOW).unwrap();
+    sim.gate.stall_next_change(&sim.clock, 7000);
+    process.store().topic("tenant", History).unwrap();
+    process.store().ack(job.token, NOW).unwrap();
+}
+
+#[test]
 fn a_time_limit_passes_on_a_disk_that_is_always_slow() {
     let sim = Sim::new();
     let process = sim.start();

@@ -2,7 +2,7 @@
 //!
 //! A handler is not to blame if its job arrives late, or if its sends and its answer wait for the owner. There are two such *stalls*:
 //!
-//! - The oldest running write or request for work does not end, usually because a sync hangs. Only the time since it became the oldest
+//! - The oldest running change does not end, usually because a sync hangs. Only the time since it became the oldest
 //!   is measured. So the clock still runs in a busy store, and a handler that hangs there is still found.
 //! - Nobody reads the clock, although the owner's thread does so every second. The process was suspended.
 
@@ -71,8 +71,11 @@ impl HandlerClock {
             Request::Take { reader, .. }
             | Request::Answer { reader, .. }
             | Request::Exchange { reader, .. } => reader.options.work.as_ref(),
-            Request::Write(_) => None,
-            _ => return None,
+            // A declaration may create its topic.
+            Request::Declare { .. } => None,
+            // A long scan holds up no other request.
+            _ if request.only_reads() => return None,
+            _ => None,
         };
         if policy.is_some_and(|policy| policy.time_limit.is_some()) {
             self.is_used.store(true, SeqCst);
