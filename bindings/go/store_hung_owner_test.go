@@ -93,6 +93,8 @@ func TestTheTimeOfASuspendedOwnerDoesNotCountAgainstATimeLimit(t *testing.T) {
 		expectError(t, stopProcess(owner), nil)
 		time.AfterFunc(5500*time.Millisecond, func() { _ = owner.Signal(syscall.SIGCONT) })
 		_, err := results.Send(ctx, nil, []byte("result"))
+		deadline, _ := ctx.Deadline()
+		expectEqual(t, deadline.After(time.Now()), true)
 		return errors.Join(err, ctx.Err())
 	}, &klog.SubscribeOptions{Attempts: 1, TimeLimit: 2 * time.Second, StopAtEnd: true}), nil)
 	expectEqual(t, unread(t, jobs.DeadLetters("g"), ""), "")

@@ -9,8 +9,8 @@ package klog
 import "C"
 
 import (
-	"cmp"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"sync"

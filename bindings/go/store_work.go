@@ -35,9 +35,9 @@ type Handler func(ctx context.Context, job *Message) error
 // return its error. That costs no attempt, nor does ErrLogFull. Any other failure after ctx is done makes no dead letter.
 //
 // The handler's context ends at opts.TimeLimit, not counting the time in which the store's owner could not answer. It
-// also ends when its job is retried or discarded with any other context. A
-// handler that still runs a second later is hung: another worker replaces it, and Work does not wait for it. If 16 more
-// handlers hang after their time limit than there are workers, Work fails with ErrTimedOut.
+// also ends when its job is retried or discarded with any other context. A handler that still runs a second later is hung:
+// another worker replaces it, and Work does not wait for it. If 16 more handlers hang after their time limit than there are
+// workers, Work fails with ErrTimedOut.
 func (t *Topic) Work(ctx context.Context, group string, workers int, handler Handler, opts *SubscribeOptions) error {
 	if workers < 1 || handler == nil {
 		return invalidArgument("Work needs a handler and at least one worker")
