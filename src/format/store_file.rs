@@ -92,7 +92,7 @@ impl DeletedTopics {
 pub struct StoreFile {
     /// The size limit.
     pub max_bytes: Option<u64>,
-    /// How far handlers may fill the store, because the limit was lowered. It is `u64::MAX` until an owner has counted the files.
+    /// The store's lowest known size since its limit was lowered, while handlers need more than that. It is `u64::MAX` until an owner has counted the files.
     pub grace_bytes: Option<u64>,
     /// Absent if an earlier release has written the file.
     pub identity: Option<Identity>,

@@ -97,7 +97,7 @@ fn handlers_finish_after_a_low_limit_was_raised_a_little() {
 }
 
 #[test]
-fn restarts_do_not_renew_the_space_of_handlers_that_finish_nothing() {
+fn restarts_and_other_limits_do_not_renew_the_space_of_handlers_that_finish_nothing() {
     let sim = Sim::new();
     let process = sim.start_with(limited(16 * MIB));
     send_jobs(&process.store().topic("q", Queue).unwrap(), 500);
@@ -105,8 +105,8 @@ fn restarts_do_not_renew_the_space_of_handlers_that_finish_nothing() {
     admin::set_limit(process.store(), Some(8 * MIB)).unwrap();
     process.store().close().unwrap();
     let mut stored = 0;
-    for _ in 0..10 {
-        let process = sim.start_with(StoreOptions::default());
+    for limit in [None, Some(7 * MIB), Some(8 * MIB)].repeat(4) {
+        let process = sim.start_with(limit.map_or_else(StoreOptions::default, limited));
         let out = process.store().named("out");
         let patience = Patience::NONE.in_handler(true);
         while (out.send_all(vec![Message::unkeyed([0; 5000])], &patience)).is_ok() {

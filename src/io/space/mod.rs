@@ -185,14 +185,14 @@ impl Space {
         (self.ledger.get()).is_some_and(|ledger| ledger.renew_reserve(transient))
     }
 
-    /// Gives a store's handlers space on top of the present use, but not beyond `bytes_max`. It shrinks with the directory.
+    /// Gives a store's handlers space on top of the lowest use from now on, or of `bytes_max` if that is less.
     pub(crate) fn begin_grace(&self, bytes_max: u64) {
         if let Some(ledger) = self.ledger.get() {
             ledger.begin_grace(bytes_max);
         }
     }
 
-    /// How far handlers may fill the directory, while that is more than its limit leaves them.
+    /// That lowest use, while the handlers need more than the limit leaves them.
     pub(crate) fn grace_bytes(&self) -> Option<u64> {
         self.ledger.get()?.grace_bytes()
     }

@@ -52,10 +52,8 @@ impl StoreFiles {
         };
         file.identity = Some(file.identity.map_or_else(Identity::random, Ok)?);
         let is_lowered = max_bytes.unwrap_or(u64::MAX) < file.max_bytes.unwrap_or(u64::MAX);
-        // A grace depends on the limit, so a higher one that is still too low needs another.
-        let is_renewed = file.grace_bytes.is_some() && max_bytes != file.max_bytes;
-        if is_renewed || is_lowered && !registry.logs().is_empty() {
-            file.grace_bytes = Some(u64::MAX);
+        if is_lowered && !registry.logs().is_empty() {
+            file.grace_bytes.get_or_insert(u64::MAX);
         }
         file.max_bytes = max_bytes;
         let path = dir.join(FILE);

@@ -1,8 +1,8 @@
 //! The *grace* after the size limit was lowered: a line above the store's present size, up to which handlers may still write.
 //!
 //! Senders have filled the store under the old limit, so the handlers' share of the new one is already taken. The line starts half a
-//! share above the files, falls with them, and ends once the ordinary lines are higher. `klog.store` has it meanwhile. Without that, a
-//! restart would either stall the handlers or let the store grow each time.
+//! share above the files, falls with them, and ends once the ordinary lines are higher. `klog.store` has the lowest size meanwhile.
+//! Without that, a restart or another limit would either stall the handlers or let the store grow each time.
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
@@ -31,12 +31,12 @@ impl Grace {
         }
     }
 
-    /// After a failure the file keeps a higher line, which only lets the next owner grant half a share again.
+    /// After a failure the file keeps a higher size, which only lets the next owner grant half a share again.
     fn store(&self, context: &Context) {
         let (manager, limit) = (context.manager(), context.limit());
-        let line = manager.space().grace_bytes();
-        if manager.store_grace(context.dir(), limit, line).is_ok() {
-            self.is_stored.store(line.is_some(), SeqCst);
+        let lowest = manager.space().grace_bytes();
+        if manager.store_grace(context.dir(), limit, lowest).is_ok() {
+            self.is_stored.store(lowest.is_some(), SeqCst);
         }
     }
 }

@@ -102,7 +102,7 @@ struct State {
     excess: u64,
     tombstones_free_records: bool,
     tombstone_excess: u64,
-    /// How far a store's handlers may fill it, while that is beyond the ceiling of plain writes. It only falls.
+    /// A store's lowest size since its limit was lowered, until its handlers fit below the ceiling of plain writes again.
     grace_bytes: Option<u64>,
     /// Whether the directory has lacked the headroom for a rewrite since it was opened.
     is_crowded: bool,
@@ -500,11 +500,9 @@ impl Ledger {
         self.state.lock().grace_bytes
     }
 
-    /// Half of the handlers' share is more than the margin of any handler's write.
     fn lower_grace(&self, state: &mut State) {
-        if let Some(line) = &mut state.grace_bytes {
-            let share = self.limit.map_or(0, Budget::margin_max);
-            *line = (*line).min(state.used + state.allowances + share / 2);
+        if let Some(lowest) = &mut state.grace_bytes {
+            *lowest = (*lowest).min(state.used + state.allowances);
             if self.handler_excess(state) == 0 {
                 state.grace_bytes = None;
             }
@@ -512,9 +510,11 @@ impl Ledger {
     }
 
     fn handler_excess(&self, state: &State) -> u64 {
-        let Some((line, budget)) = state.grace_bytes.zip(self.limit) else {
+        let Some((lowest, budget)) = state.grace_bytes.zip(self.limit) else {
             return 0;
         };
+        // Half of the handlers' share is more than the margin of any handler's write.
+        let line = lowest + budget.margin_max() / 2;
         (line + budget.kept(state.demand, Rank::Plain)).saturating_sub(budget.limit)
     }
 
