@@ -156,13 +156,13 @@ fn old_jobs_of_a_queue_that_has_never_had_a_worker_need_attention() {
 fn replaced_values_do_not_bring_a_table_near_its_own_limit() {
     let (site, store) = Site::new();
     let mut options = TopicOptions::default();
-    options.max_bytes = klog::store::Setting::Limit(10 << 20);
+    options.max_bytes = klog::store::Setting::Limit(4 << 20);
     let table = store
         .declare("profiles", Some(TopicKind::Table), &options, NOW)
         .unwrap();
     let write = |keys: std::ops::Range<u32>| {
         for key in keys {
-            table.send(key.to_string(), vec![0; 50_000]).unwrap();
+            table.send(key.to_string(), vec![0; 20_000]).unwrap();
         }
     };
     write(0..90);
