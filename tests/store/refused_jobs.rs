@@ -157,6 +157,31 @@ fn space_for_one_result_runs_one_job() {
 }
 
 #[test]
+fn handlers_whose_second_write_does_not_fit_back_off_too() {
+    let application = Application::start("/twice", Way::Send);
+    let store = application.process.store();
+    let out = set_own_limit(store, Table, 1 << 20);
+    fill(&out);
+    let delete = |key: &str| out.send_all(vec![Message::tombstone(key)], NOW).unwrap();
+    delete("0");
+    let mut runs = 0;
+    for _ in 0..60_000 / STEP_MS {
+        for job in drain(&application.member) {
+            runs += 1;
+            let patience = Patience::NONE.for_job(job.token);
+            store_one(&out, "scratch", &patience).unwrap();
+            let refusal = store_one(&out, "result", &patience).unwrap_err();
+            delete("scratch");
+            let nack = Nack::AwaitSpace(refusal.to_string());
+            store.nack(job.token, nack, NOW).unwrap();
+        }
+        application.sim.clock.advance(STEP_MS);
+    }
+    // The usual delays, and one more job every 4 seconds.
+    assert!(runs <= 3 * JOBS + 15, "{runs}");
+}
+
+#[test]
 fn jobs_wait_until_the_store_has_space() {
     for kind in [Table, History, Queue, Ring] {
         for is_raised in [false, true] {

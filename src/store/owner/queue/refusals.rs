@@ -69,6 +69,8 @@ struct Refused {
     failures: u32,
     /// That of its latest refused write, until there is space.
     shortage: Option<Shortage>,
+    /// Whether a check for space has ended its latest deferral.
+    is_released: bool,
 }
 
 #[derive(Default)]
@@ -102,6 +104,11 @@ impl Refusals {
     ) {
         reason.clone_into(&mut self.latest_reason);
         let refused = self.by_job.entry(id).or_default();
+        // The check has misled, for example because the handler writes twice. It would do so for the other jobs too.
+        if std::mem::take(&mut refused.is_released) {
+            self.good_checks = 0;
+            self.next_check_ms = change.context().monotonic().0 + POSTPONEMENT_MS_MAX;
+        }
         let pause_ms = (POSTPONEMENT_MS_MIN << refused.failures.min(16)).min(POSTPONEMENT_MS_MAX);
         let pause = Duration::from_millis(pause_ms.unsigned_abs());
         refused.failures = refused.failures.saturating_add(1);
@@ -138,7 +145,8 @@ impl Refusals {
             }
         }
         for id in &released {
-            self.note(*id, None);
+            let refused = self.by_job.entry(*id).or_default();
+            (refused.shortage, refused.is_released) = (None, true);
             change.jobs_mut().defer(*id, Duration::ZERO);
         }
         self.good_checks = if released.is_empty() {
