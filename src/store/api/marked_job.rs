@@ -73,10 +73,10 @@ impl MarkedJob {
             send(&Sender::without_job(timeout_ms))
         };
         let reply = match send(has_waited) {
-            // Its own worker has answered the job meanwhile, so no other attempt will make this write.
+            // Its own worker has answered the job meanwhile, and may have closed since. No other attempt will make this write.
             Err(e)
                 if has_waited
-                    && e.kind() == ErrorKind::NotHeld
+                    && matches!(e.kind(), ErrorKind::NotHeld | ErrorKind::Closed)
                     && !self.member.is_abandoned(self.token, patience)? =>
             {
                 send(false)?
