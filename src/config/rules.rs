@@ -89,7 +89,7 @@ impl LogRules {
             omits_needless_snapshots: is_declared,
             keeps_unused_epoch_file: is_declared,
             resumes_index_interval: is_declared || manager.resumes_index_intervals,
-            searches_later_segments: is_declared,
+            searches_later_segments: is_declared || is_application,
             distrusts_future_timestamps: is_declared || is_application,
             distrusts_near_future: is_declared,
             expires_unconsumed: is_declared,

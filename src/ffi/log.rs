@@ -265,9 +265,10 @@ pub extern "C" fn klog_log_get_info(
     })
 }
 
-/// Finds the first record at or after timestamp_ms, in the first segment whose largest timestamp reaches it. Special
-/// values: -1 latest, -2 and -4 earliest, -3 the largest timestamp; -5 and -6 return KLOG_ERR_UNSUPPORTED. If no record
-/// matches, returns KLOG_OK with offset -1.
+/// Finds the first record at or after timestamp_ms. Special values: -1 latest, -2 and -4 earliest, -3 the largest
+/// timestamp; -5 and -6 return KLOG_ERR_UNSUPPORTED. If no record matches, returns KLOG_OK with offset -1. With Kafka's
+/// defaults it searches only the first segment whose largest timestamp reaches timestamp_ms, even if delete-records has
+/// removed the matches there.
 ///
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]

@@ -75,6 +75,27 @@ fn log_md_14_10_and_6_3_below_the_log_start_the_answer_is_nothing() {
 }
 
 #[test]
+fn a_lookup_between_the_steps_of_retention_finds_what_it_finds_after_them() {
+    let home = Home::new()
+        .set("internal.segment.bytes", 200)
+        .set("retention.ms", -1)
+        .set("retention.bytes", 400);
+    drop(six(&Home::at(&home.dir)
+        .set("internal.segment.bytes", 200)
+        .set("retention.ms", -1)));
+    let manager = home.open();
+    let log = t0(&manager);
+    let answers = |log: &Log| (0..=41).map(|n| place(log, n * 10)).collect::<Vec<_>>();
+    assert!(log.begin_retention().unwrap());
+    let between = answers(&log);
+
+    log.delete_below_start().unwrap();
+    let after = answers(&log);
+    assert_eq!(after[0].map(|found| found.1), Some(log.start_offset().0));
+    assert_eq!(between, after);
+}
+
+#[test]
 fn log_md_14_10_records_of_a_compressed_batch_are_looked_at_one_by_one() {
     let home = Home::new();
     let log = t0(&home.open());

@@ -86,7 +86,10 @@ impl Reader {
                 end.extent_of(segment, candidates.get(index + 1)),
                 self.max_body_bytes(),
             )?;
-            if found.is_some() || !self.local.config().rules.searches_later_segments {
+            // Retention raises the log start offset some syncs before it deletes the segments, whereas Kafka does both at once. So an
+            // expired segment must not end the search.
+            let continues = self.local.config().rules.searches_later_segments || first.is_expired();
+            if found.is_some() || !continues {
                 return Ok(found);
             }
         }

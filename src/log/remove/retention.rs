@@ -324,7 +324,13 @@ impl Remover {
             }
         }
         // The leader epoch file is trimmed in the second step, once the new log start offset is checkpointed.
-        self.raise_start(expired.log_start, Some(expired.truncations), |_| Ok(()))
+        self.raise_start(expired.log_start, Some(expired.truncations), |_| {
+            let segments = self.published.segments();
+            for segment in segments.range(Offset(0), expired.log_start) {
+                segment.mark_expired();
+            }
+            Ok(())
+        })
     }
 
     /// Raises the log start offset to `before`, and removes the leader epochs below it.

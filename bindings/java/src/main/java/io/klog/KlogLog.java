@@ -444,7 +444,8 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Finds the first record at or after a timestamp, in the first segment whose largest timestamp reaches it.
+     * Finds the first record at or after a timestamp. With Kafka's defaults it searches only the first segment whose
+     * largest timestamp reaches it, even if delete-records has removed the matches there.
      *
      * @param timestamp in ms since 1970, or {@link #LATEST}, {@link #EARLIEST}, {@link #MAX_TIMESTAMP}. {@link
      *     Cursor#FROM_LATEST} and {@link Cursor#FROM_EARLIEST} mean the same as the first two.
