@@ -17,7 +17,7 @@ static void must(klog_status status) {
     }
 }
 
-/* C has no map, so a table restores the latest record of each key. */
+/* C has no map, so a table restores the latest record of each key. Its cursor returns them in the log's order. */
 static void print_settings(klog_manager manager) {
     static char buffer[2 << 20]; /* More than max.message.bytes. */
     klog_table table;

@@ -58,5 +58,9 @@ int main(int argc, char **argv) {
     replay(log, time_ms);
     klog_log_close(log);
     must(klog_manager_close(manager, 0, -1, &err));
+    if (fflush(stdout) != 0 || ferror(stdout)) {
+        fputs("replay: cannot write the output\n", stderr);
+        return 1;
+    }
     return 0;
 }

@@ -283,6 +283,23 @@ class Samples(unittest.TestCase):
         for language in LANGUAGES:
             self.assertEqual([text for _, text in self.replay(language, 0)], [*expected, "last"])
 
+    def test_a_recorder_and_a_replay_keep_every_byte_of_a_line(self):
+        lines = [b"carriage\rreturn\r", b"\xff\xfe not UTF-8", b"", b"zero\0byte", "caf\u00e9".encode()]
+        for language in LANGUAGES:
+            subprocess.run(command(language, "recorder", self.data), input=b"\n".join(lines), check=True, timeout=TIMEOUT)
+        for language in LANGUAGES:
+            printed = subprocess.check_output(command(language, "replay", self.data, "0"), timeout=TIMEOUT)
+            replayed = [line.split(b" ", 1)[1] for line in printed.split(b"\n")[:-1]]
+            self.assertEqual(replayed, lines * len(LANGUAGES), language)
+
+    @unittest.skipUnless(Path("/dev/full").exists(), "needs /dev/full")
+    def test_a_replay_to_a_full_disk_fails(self):
+        self.run_sample("c", "recorder", self.data, stdin="line")
+        for language in LANGUAGES:
+            with open("/dev/full", "wb") as full:
+                result = subprocess.run(command(language, "replay", self.data, "0"), stdout=full, stderr=subprocess.PIPE, timeout=TIMEOUT)
+            self.assertEqual((result.returncode, result.stderr[:8]), (1, b"replay: "), language)
+
     def test_replay_starts_at_the_first_line_of_its_time(self):
         for language in LANGUAGES:
             self.run_sample(language, "recorder", self.data, stdin=f"{language} 1\n{language} 2\n")

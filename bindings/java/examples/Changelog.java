@@ -15,7 +15,7 @@ import java.util.TreeMap;
 
 /**
  * Keeps settings in a compacted log. It sets KEY, or deletes it if there is no VALUE, and then prints all settings.
- * Usage: Changelog DIR [KEY [VALUE]]
+ * Usage: Changelog DIR [KEY [VALUE]]. Arguments that are not ASCII need a UTF-8 locale.
  */
 public final class Changelog {
     private Changelog() {

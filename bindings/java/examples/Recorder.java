@@ -1,5 +1,3 @@
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import io.klog.KlogConfig;
 import io.klog.KlogException;
 import io.klog.KlogLog;
@@ -7,9 +5,9 @@ import io.klog.KlogLogOptions;
 import io.klog.KlogManager;
 import io.klog.KlogManagerOptions;
 import io.klog.TopicPartition;
-import java.io.BufferedReader;
+import java.io.ByteArrayOutputStream;
 import java.io.IOException;
-import java.io.InputStreamReader;
+import java.io.InputStream;
 import java.nio.file.Paths;
 
 /**
@@ -18,6 +16,18 @@ import java.nio.file.Paths;
  */
 public final class Recorder {
     private Recorder() {
+    }
+
+    /** Returns the bytes before the next newline, or null at the end. A Reader would replace bytes that are not text. */
+    private static byte[] readLine(InputStream input) throws IOException {
+        ByteArrayOutputStream line = new ByteArrayOutputStream();
+        for (int next = input.read(); next != -1; next = input.read()) {
+            if (next == '\n') {
+                return line.toByteArray();
+            }
+            line.write(next);
+        }
+        return line.size() == 0 ? null : line.toByteArray();
     }
 
     /** Takes a directory. */
@@ -30,9 +40,8 @@ public final class Recorder {
         KlogConfig config = KlogConfig.topic().set("retention.bytes", 10_000_000).set("flush.ms", 1000);
         try (KlogManager manager = KlogManager.open(options);
                 KlogLog log = manager.log(new TopicPartition("sample-lines", 0), new KlogLogOptions().create(true).config(config))) {
-            BufferedReader lines = new BufferedReader(new InputStreamReader(System.in, UTF_8));
-            for (String line = lines.readLine(); line != null; line = lines.readLine()) {
-                log.append(null, line.getBytes(UTF_8));
+            for (byte[] line = readLine(System.in); line != null; line = readLine(System.in)) {
+                log.append(null, line);
             }
         } catch (KlogException | IOException e) {
             System.err.println("recorder: " + e.getMessage());

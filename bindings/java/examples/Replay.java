@@ -1,5 +1,3 @@
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import io.klog.Cursor;
 import io.klog.KlogException;
 import io.klog.KlogLog;
@@ -26,7 +24,12 @@ public final class Replay {
         }
         try (Cursor cursor = log.cursor(first.get().offset())) {
             for (RecordView record : cursor) {
-                System.out.println(record.timestamp() + " " + new String(record.valueBytes(), UTF_8));
+                byte[] line = record.valueBytes();
+                System.out.print(record.timestamp() + " ");
+                if (line != null) {
+                    System.out.write(line, 0, line.length);
+                }
+                System.out.println();
             }
         }
     }
@@ -42,6 +45,10 @@ public final class Replay {
             replay(log, Long.parseLong(args[1]));
         } catch (KlogException e) {
             System.err.println("replay: " + e.getMessage());
+            System.exit(1);
+        }
+        if (System.out.checkError()) {
+            System.err.println("replay: cannot write the output");
             System.exit(1);
         }
     }

@@ -4,6 +4,7 @@ import io.klog.KlogConfig;
 import io.klog.KlogLog;
 import io.klog.KlogLogOptions;
 import io.klog.KlogManager;
+import io.klog.KlogManagerOptions;
 import io.klog.KlogTable;
 import io.klog.RecordBatchBuilder;
 import io.klog.TableCursor;
@@ -42,8 +43,9 @@ public final class Stock {
             System.err.println("Usage: Stock DIR");
             System.exit(2);
         }
+        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).application(true).createDirs(true);
         KlogLogOptions compacted = new KlogLogOptions().create(true).config(KlogConfig.topic().set("cleanup.policy", "compact"));
-        try (KlogManager manager = KlogManager.open(Paths.get(args[0]));
+        try (KlogManager manager = KlogManager.open(options);
                 KlogLog log = manager.log(new TopicPartition("stock", 0), compacted);
                 KlogTable table = manager.table("stock", 0, null)) {
             add(table, log, "tea", 10);

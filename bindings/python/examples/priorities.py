@@ -18,6 +18,8 @@ def run_next(queues: Sequence[klog.Subscription], handler: Callable[[klog.Messag
             try:
                 with job.handling():  # So that it can store its output in a full store.
                     handler(job)
+            except klog.FullError:  # The job is not at fault, so this costs it no attempt.
+                job.postpone(1)
             except Exception as failure:
                 job.retry(repr(failure))
             else:

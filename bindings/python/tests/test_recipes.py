@@ -72,6 +72,17 @@ def test_a_job_of_a_full_store_can_send_a_job_to_its_own_queue(path):
         assert sent
 
 
+def test_a_job_whose_output_does_not_fit_loses_no_attempt(path):
+    with klog.open(path) as store:
+        bulk, output = store.topic("bulk", klog.QUEUE), store.topic("output", klog.QUEUE, max_bytes=1 << 20)
+        bulk.send("job")
+        with suppress(klog.FullError):
+            while True:
+                output.send(bytes(20_000), timeout=0)
+        run_next([bulk.subscribe("mail", work=True, attempts=1)], lambda job: output.send(bytes(500_000), timeout=0))
+        assert [job.state for job in bulk.list_jobs("mail").jobs] == ["delayed"]
+
+
 def test_priorities_hold_in_a_second_process(path):
     with klog.open(path):
         assert run("priorities", path) == ["b'password reset'", "b'newsletter'"]

@@ -5,9 +5,11 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"time"
@@ -38,12 +40,19 @@ func run(ctx context.Context, dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	lines := bufio.NewScanner(os.Stdin)
-	lines.Buffer(nil, 1<<20) // The default of max.message.bytes.
-	for lines.Scan() {
-		if _, err := log.AppendOne(nil, lines.Bytes(), time.Now()); err != nil {
-			return err
+	input := bufio.NewReader(os.Stdin)
+	for {
+		line, readErr := input.ReadBytes('\n')
+		if len(line) > 0 {
+			if _, err := log.AppendOne(nil, bytes.TrimSuffix(line, []byte("\n")), time.Now()); err != nil {
+				return err
+			}
+		}
+		if readErr == io.EOF {
+			return nil
+		}
+		if readErr != nil {
+			return readErr
 		}
 	}
-	return lines.Err()
 }

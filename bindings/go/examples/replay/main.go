@@ -48,7 +48,9 @@ func run(ctx context.Context, dir string, since time.Time) (err error) {
 		if err != nil {
 			return err
 		}
-		fmt.Printf("%d %s\n", record.Timestamp.UnixMilli(), record.Value)
+		if _, err := fmt.Printf("%d %s\n", record.Timestamp.UnixMilli(), record.Value); err != nil {
+			return err
+		}
 	}
 	return nil
 }
