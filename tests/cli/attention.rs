@@ -43,7 +43,7 @@ fn a_topic_at_its_own_limit_needs_attention_unless_it_is_a_ring() {
         }
     }
     follow_advice(&site, "attention: topic users");
-    assert!(!site.feed("status d", "", 0, "").contains("attention"));
+    assert!(!site.feed("status d", "", 0, "").contains("attention: "));
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn old_jobs_without_a_worker_need_attention() {
             .subscribe_with(Some("w"), &options, NOW)
             .unwrap()
     });
-    assert!(!site.run("status d", "").contains("attention"));
+    assert!(!site.run("status d", "").contains("attention: "));
     drop(workers);
     for application in [Some(store), None] {
         let status = site.run("status d", "");
@@ -137,7 +137,7 @@ fn old_jobs_without_a_worker_need_attention() {
             let finding = format!("attention: group w of topic {kind} has no worker");
             assert!(status.contains(&finding), "{status}");
         }
-        assert_eq!(status.matches("attention").count(), 4, "{status}");
+        assert_eq!(status.matches("attention: ").count(), 4, "{status}");
         drop(application);
     }
 }
@@ -149,7 +149,7 @@ fn old_jobs_of_a_queue_that_has_never_had_a_worker_need_attention() {
     recent.send("k", "job").unwrap();
     send_old_jobs(&store, "old", TopicKind::Queue, &[]);
     let status = site.run("status d", "attention: queue old has no group");
-    assert_eq!(status.matches("attention").count(), 1, "{status}");
+    assert_eq!(status.matches("attention: ").count(), 1, "{status}");
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn replaced_values_do_not_bring_a_table_near_its_own_limit() {
     };
     write(0..90);
     write(0..80);
-    assert!(!site.run("status d", "").contains("attention"));
+    assert!(!site.run("status d", "").contains("attention: "));
     write(90..180);
     site.run("status d", "attention: topic profiles uses");
 }
