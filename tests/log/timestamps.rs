@@ -96,6 +96,26 @@ fn a_lookup_between_the_steps_of_retention_finds_what_it_finds_after_them() {
 }
 
 #[test]
+fn the_largest_timestamp_is_always_found_beside_appends_and_rolls() {
+    let home = Home::new().set("internal.segment.bytes", 200_000);
+    let manager = home.open();
+    let log = t0(&manager);
+    append(&log, &[rec(0, "k", "v")]);
+    std::thread::scope(|scope| {
+        let appender = scope.spawn(|| {
+            for time in 1..30_000 {
+                append(&log, &[rec(time, "k", "v")]);
+            }
+        });
+        while !appender.is_finished() {
+            let last = log.end_offset().0 - 1;
+            let (time, offset) = place(&log, -3).expect("the log has records");
+            assert!(time == offset && (last..log.end_offset().0).contains(&offset));
+        }
+    });
+}
+
+#[test]
 fn log_md_14_10_records_of_a_compressed_batch_are_looked_at_one_by_one() {
     let home = Home::new();
     let log = t0(&home.open());

@@ -108,7 +108,8 @@ impl Log {
         self.check_open()?;
         let (offset, leader_epoch) = match target {
             TimeTarget::MaxTimestamp => {
-                return self.consistently(|| self.reader.find_max_timestamp());
+                let wait_for_append = || drop(self.writer.lock());
+                return self.consistently(|| self.reader.find_max_timestamp(wait_for_append));
             }
             TimeTarget::At(time) => return self.consistently(|| self.reader.find_timestamp(time)),
             TimeTarget::Latest => {

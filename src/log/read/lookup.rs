@@ -97,8 +97,11 @@ impl Reader {
     }
 
     /// Returns the record with the largest timestamp of the log. If several segments have that timestamp, the first is searched.
-    pub(crate) fn find_max_timestamp(&self) -> Result<Option<RecordTime>> {
-        let end = self.published.ends().0;
+    /// `wait_for_append` must return once a running append has ended.
+    pub(crate) fn find_max_timestamp(
+        &self,
+        wait_for_append: impl FnOnce(),
+    ) -> Result<Option<RecordTime>> {
         let mut best: Option<(Arc<Segment>, MaxTimestamp)> = None;
         for segment in &*self.published.segments() {
             let max = segment.max_timestamp()?;
@@ -110,6 +113,11 @@ impl Reader {
         let Some((segment, max)) = best else {
             return Ok(None);
         };
+        // An append raises the segment's timestamp before it publishes the log end.
+        if max.offset >= self.published.end_offset() {
+            wait_for_append();
+        }
+        let end = self.published.ends().0;
         segment.find_max_timestamp(max, end.bytes_of(&segment), self.max_body_bytes())
     }
 }
