@@ -8,7 +8,10 @@ import klog
 
 
 def run_next(queues: Sequence[klog.Subscription], handler: Callable[[klog.Message], object]) -> bool:
-    """Runs one job of the first queue that has one due. Returns False if none has."""
+    """Runs one job of the first queue that has one due. Returns False if none has.
+
+    The handler must send with timeout=0. While it waited for space, this worker could not run the jobs that free some.
+    """
     for queue in queues:
         try:
             job = queue.receive(timeout=0)
@@ -20,6 +23,7 @@ def run_next(queues: Sequence[klog.Subscription], handler: Callable[[klog.Messag
                     handler(job)
             except klog.FullError:  # The job is not at fault, so this costs it no attempt.
                 job.postpone(1)
+                continue  # A job of a later queue may free space.
             except Exception as failure:
                 job.retry(repr(failure))
             else:

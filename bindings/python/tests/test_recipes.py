@@ -83,6 +83,29 @@ def test_a_job_whose_output_does_not_fit_loses_no_attempt(path):
         assert [job.state for job in bulk.list_jobs("mail").jobs] == ["delayed"]
 
 
+def test_one_worker_finishes_urgent_jobs_that_need_the_space_of_the_backlog(path):
+    with klog.open(path, max_bytes=8 << 20) as store:
+        urgent, bulk = store.topic("urgent", klog.QUEUE), store.topic("bulk", klog.QUEUE)
+        urgent.send_many(["u"] * 100)
+        with suppress(klog.FullError):
+            while True:
+                bulk.send(bytes(20_000), timeout=0)
+        queues = [topic.subscribe("mail", work=True, attempts=1) for topic in (urgent, bulk)]
+        sent, ran = [], []
+
+        def handle(job):
+            if job.value == b"u":
+                sent.append(bulk.send(bytes(20_000), timeout=0))
+            ran.append(job.value)
+
+        deadline = time.monotonic() + 60
+        while len(sent) < 100 and time.monotonic() < deadline:
+            if not run_next(queues, handle):
+                time.sleep(0.05)
+        assert len(sent) == 100
+        assert len(ran) > 100, "the urgent jobs needed no space of the backlog"
+
+
 def test_priorities_hold_in_a_second_process(path):
     with klog.open(path):
         assert run("priorities", path) == ["b'password reset'", "b'newsletter'"]
