@@ -49,7 +49,7 @@ GROUPS = {
     "Kafka's classes": [
         beside_kafka("Append batches of 100", "C ABI: append 100"),
         beside_kafka("Scan", "C ABI: scan 100"),
-        beside_kafka("Compact", "clean 2 M records, 200 k keys"),
+        beside_kafka("Compact", "C ABI: clean"),
     ],
     "SQLite": [
         beside_sqlite("Synced send", "owner, fast disk: send"),
