@@ -20,23 +20,27 @@ fn the_owner_and_a_reader_find_the_first_remaining_record_of_a_time() {
         let owned = t0(&owner);
         // A reader learns of the defaults from the log's files.
         let reader = Home::at(&home.dir);
-        let mut times = Vec::new();
+        let mut records = Vec::new();
         for _ in 0..6 {
             for _ in 0..8 {
-                times.push(NOW - 100 + times.len() as i64 + random.between(0, 10));
-                append(&owned, &[rec(times[times.len() - 1], "key", "value")]);
+                let offset = owned.end_offset().0;
+                let time = NOW - 100 + offset + random.between(0, 10);
+                append(&owned, &[rec(time, "key", "value")]);
+                records.push((offset, time));
                 if random.once_in(3) {
                     owned.roll().unwrap();
                 }
             }
-            let start = random.between(owned.start_offset().0, times.len() as i64);
+            let start = random.between(owned.start_offset().0, owned.end_offset().0);
             owner.delete_records(&owned, Offset(start)).unwrap();
+            records.retain(|&(offset, _)| offset >= start);
             let follower = reader.follow();
             let followed = follower.log(&TopicPartition::new("t", 0)).unwrap();
-            for time in NOW - 101..NOW - 40 {
-                let expected = (start..times.len() as i64).find(|&at| times[at as usize] >= time);
-                assert_eq!(find(&owned, time), expected, "the owner, at {time}");
-                assert_eq!(find(&followed, time), expected, "the reader, at {time}");
+            for target in NOW - 101..NOW - 40 {
+                let first = records.iter().find(|&&(_, time)| time >= target);
+                let expected = first.map(|&(offset, _)| offset);
+                assert_eq!(find(&owned, target), expected, "the owner, at {target}");
+                assert_eq!(find(&followed, target), expected, "the reader, at {target}");
             }
         }
     }
