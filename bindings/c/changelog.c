@@ -62,5 +62,9 @@ int main(int argc, char **argv) {
     print_settings(manager);
     klog_log_close(log);
     must(klog_manager_close(manager, 0, -1, &err));
+    if (fflush(stdout) != 0 || ferror(stdout)) {
+        fputs("changelog: cannot write the output\n", stderr);
+        return 1;
+    }
     return 0;
 }

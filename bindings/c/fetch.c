@@ -133,5 +133,9 @@ int main(int argc, char **argv) {
 
     klog_log_close(log);
     must(klog_manager_close(manager, 0, -1, &err), "close");
+    if (fflush(stdout) != 0 || ferror(stdout)) {
+        fputs("fetch: cannot write the output\n", stderr);
+        return 1;
+    }
     return 0;
 }

@@ -293,12 +293,14 @@ class Samples(unittest.TestCase):
             self.assertEqual(replayed, lines * len(LANGUAGES), language)
 
     @unittest.skipUnless(Path("/dev/full").exists(), "needs /dev/full")
-    def test_a_replay_to_a_full_disk_fails(self):
+    def test_printing_records_to_a_full_disk_fails(self):
         self.run_sample("c", "recorder", self.data, stdin="line")
-        for language in LANGUAGES:
+        self.append("c")
+        for language, (name, *words) in itertools.product(LANGUAGES, [["replay", "0"], ["changelog", "key", "value"], ["fetch"]]):
             with open("/dev/full", "wb") as full:
-                result = subprocess.run(command(language, "replay", self.data, "0"), stdout=full, stderr=subprocess.PIPE, timeout=TIMEOUT)
-            self.assertEqual((result.returncode, result.stderr[:8]), (1, b"replay: "), language)
+                result = subprocess.run(command(language, name, self.data, *words), stdout=full, stderr=subprocess.PIPE, timeout=TIMEOUT)
+            self.assertEqual(result.returncode, 1, f"{language} {name}")
+            self.assertRegex(result.stderr.decode(), f"^{name}: .+\n$")
 
     def test_replay_starts_at_the_first_line_of_its_time(self):
         for language in LANGUAGES:

@@ -59,5 +59,9 @@ public final class Changelog {
             System.err.println("changelog: " + e.getMessage());
             System.exit(1);
         }
+        if (System.out.checkError()) {
+            System.err.println("changelog: cannot write the output");
+            System.exit(1);
+        }
     }
 }

@@ -42,6 +42,10 @@ public final class Fetch {
             System.err.println("fetch: " + e.getMessage());
             System.exit(1);
         }
+        if (System.out.checkError()) {
+            System.err.println("fetch: cannot write the output");
+            System.exit(1);
+        }
     }
 
     /** Reads whole batches from the log start offset, which retention moves forward. The buffer grows if a batch does not fit. */

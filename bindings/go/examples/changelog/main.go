@@ -67,7 +67,9 @@ func run(ctx context.Context, dir string, args []string) (err error) {
 		apply(settings, change)
 	}
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		fmt.Printf("%s=%s\n", key, settings[key])
+		if _, err := fmt.Printf("%s=%s\n", key, settings[key]); err != nil {
+			return err
+		}
 	}
 	return nil
 }

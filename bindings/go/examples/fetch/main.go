@@ -75,7 +75,9 @@ func run(ctx context.Context, dir string, count int, topic string, partition int
 		if err != nil {
 			return err
 		}
-		fmt.Printf("%d %s=%s\n", record.Offset, escape(record.Key), escape(record.Value))
+		if _, err := fmt.Printf("%d %s=%s\n", record.Offset, escape(record.Key), escape(record.Value)); err != nil {
+			return err
+		}
 	}
 	return nil
 }
