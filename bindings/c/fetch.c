@@ -46,8 +46,7 @@ static void fetch_batches(klog_log log) {
         if (status == KLOG_ERR_BUFFER_TOO_SMALL) {
             /* A read never splits a batch, so the buffer must grow. */
             capacity = result.bytes_needed;
-            free(buffer);
-            buffer = malloc(capacity);
+            buffer = realloc(buffer, capacity);
             continue;
         }
         must(status, "read");
@@ -130,7 +129,6 @@ int main(int argc, char **argv) {
     }
     putchar('\n');
     print_records(log, count);
-
     klog_log_close(log);
     must(klog_manager_close(manager, 0, -1, &err), "close");
     if (fflush(stdout) != 0 || ferror(stdout)) {
