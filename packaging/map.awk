@@ -2,7 +2,7 @@
 #
 # Released version nodes are copied unchanged. Functions that are in none of them go into the node UNRELEASED.
 # Increase its number after each release that added functions.
-BEGIN { UNRELEASED = "KLOG_0_8" }
+BEGIN { UNRELEASED = "KLOG_0_9" }
 
 FNR == NR {
     if ($1 == UNRELEASED) past_released = 1

@@ -6,7 +6,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.klog</groupId>
   <artifactId>klog</artifactId>
-  <version>0.8.0</version>
+  <version>0.9.0</version>
   <packaging>jar</packaging>
   <name>klog</name>
   <description>Apache Kafka's log as a library</description>

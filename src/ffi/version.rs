@@ -21,6 +21,7 @@ const RELEASED_LAYOUT_HASHES: &[u64] = &[
     7_857_309_505_499_781_522, // 0.5.0
     4_389_158_747_758_929_361, // 0.6.0
     7_593_671_324_997_486_937, // 0.7.0
+    8_261_190_019_004_695_908, // 0.8.0
 ];
 
 /// Whether a library whose own layout hash is `library` supports the header with the hash `header`.
@@ -310,6 +311,6 @@ mod tests {
         assert_eq!(of(klog_kafka_error_name(1)), "OFFSET_OUT_OF_RANGE");
         assert_eq!(of(klog_kafka_error_name(-1)), "UNKNOWN_SERVER_ERROR");
         assert_eq!(of(klog_version_string()), env!("CARGO_PKG_VERSION"));
-        assert_eq!(klog_version_number(), 0x0800);
+        assert_eq!(klog_version_number(), 0x0900);
     }
 }

@@ -25,6 +25,11 @@ fn a_released_state_with_a_lost_segment_is_restored_and_continues() {
     restore_and_continue("klog-0.7.0-pushed");
 }
 
+#[test]
+fn the_state_of_release_0_8_0_is_restored_and_continues() {
+    restore_and_continue("klog-0.8.0-pushed");
+}
+
 fn restore_and_continue(archive: &str) {
     let pushed = fixture::extract(archive);
     let (server, controller) = (free_address(), free_address());
@@ -60,7 +65,7 @@ fn restore_and_continue(archive: &str) {
         ["0", "10"]
     );
 
-    if archive == "klog-0.7.0-pushed" {
+    if matches!(archive, "klog-0.7.0-pushed" | "klog-0.8.0-pushed") {
         let thinned = records(&store.named("thinned"));
         let numbers: Vec<u32> = values(&thinned)
             .split_whitespace()

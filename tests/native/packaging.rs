@@ -271,7 +271,7 @@ fn cmake_finds_the_targets_for_this_and_earlier_versions_only() {
             .output()
             .unwrap_or_else(|e| panic!("cmake: {e}; `make test` installs what it needs"))
     };
-    for refused in ["0.99", "0.8.99", "1", "1.0"] {
+    for refused in ["0.99", "0.9.99", "1", "1.0"] {
         assert!(!configure(refused).status.success(), "{refused}");
     }
     assert!(configure(env!("CARGO_PKG_VERSION")).status.success());

@@ -1,11 +1,14 @@
 //! A directory written by each klog release opens with all its records and state, and stays usable.
 
+use std::path::Path;
+use std::sync::Arc;
+
 use klog::types::{Offset, TopicPartition};
-use klog::{CleanOptions, CreateOptions, Manager, Pass};
+use klog::{CleanOptions, ConfigSet, CreateOptions, Manager, ManagerOptions, Pass};
 
 use crate::support::{command, fixture};
 
-const RELEASES: [&str; 13] = [
+const RELEASES: [&str; 15] = [
     "klog-0.1.0",
     "klog-0.2.0",
     "klog-0.2.0-crashed",
@@ -19,9 +22,11 @@ const RELEASES: [&str; 13] = [
     "klog-0.6.0-crashed",
     "klog-0.7.0",
     "klog-0.7.0-crashed",
+    "klog-0.8.0",
+    "klog-0.8.0-crashed",
 ];
 /// `tests/store/formats.rs` checks their topics and jobs.
-const STORES: [&str; 12] = [
+const STORES: [&str; 18] = [
     "klog-0.4.0-store",
     "klog-0.4.0-store-crashed",
     "klog-0.5.0-store",
@@ -34,7 +39,24 @@ const STORES: [&str; 12] = [
     "klog-0.7.0-store-crashed",
     "klog-0.7.0-full-store",
     "klog-0.7.0-full-store-crashed",
+    "klog-0.8.0-store",
+    "klog-0.8.0-store-crashed",
+    "klog-0.8.0-full-store",
+    "klog-0.8.0-full-store-crashed",
+    "klog-0.8.0-lowered-store",
+    "klog-0.8.0-lowered-store-crashed",
 ];
+
+fn records(dump: &str) -> Vec<String> {
+    dump.lines()
+        .filter(|line| line.starts_with("rec "))
+        .map(str::to_owned)
+        .collect()
+}
+
+fn verify(dir: &Path) -> command::Run {
+    command::klog(["verify", dir.to_str().unwrap()])
+}
 
 #[test]
 fn released_directories_dump_as_they_did_in_their_release() {
@@ -44,19 +66,13 @@ fn released_directories_dump_as_they_did_in_their_release() {
         if name.ends_with("crashed") {
             command::recover(&fixture.dir);
         }
-        let verified = command::klog(["verify", fixture.dir.to_str().unwrap()]);
+        let verified = verify(&fixture.dir);
         assert_eq!(verified.code, 0, "{verified:?}");
     }
 }
 
 #[test]
 fn released_directories_keep_their_records_through_recovery_retention_and_appends() {
-    let records = |dump: &str| -> Vec<String> {
-        dump.lines()
-            .filter(|line| line.starts_with("rec "))
-            .map(str::to_owned)
-            .collect()
-    };
     for (name, is_clean) in RELEASES
         .into_iter()
         .flat_map(|name| [(name, true), (name, false)])
@@ -88,7 +104,8 @@ fn released_directories_keep_their_records_through_recovery_retention_and_append
             "klog-0.1.0" => 4,
             "klog-0.2.0" => 5,
             "klog-0.3.0" | "klog-0.4.0" | "klog-0.5.0" | "klog-0.6.0" => 7,
-            _ => 8,
+            "klog-0.7.0" => 8,
+            _ => 14,
         };
         assert_eq!(logs.len(), count);
         for log in &logs {
@@ -138,6 +155,8 @@ fn the_files_of_format_version_3_keep_their_meaning() {
         ("klog-0.6.0-crashed", 4096, 0),
         ("klog-0.7.0", 1404, 243),
         ("klog-0.7.0-crashed", 4096, 0),
+        ("klog-0.8.0", 1404, 243),
+        ("klog-0.8.0-crashed", 4096, 0),
     ] {
         let fixture = fixture::extract(name);
         let bytes = |log: &str| {
@@ -164,7 +183,12 @@ fn the_files_of_format_version_3_keep_their_meaning() {
 
 #[test]
 fn a_released_replica_keeps_its_manual_high_watermark() {
-    for name in ["klog-0.7.0", "klog-0.7.0-crashed"] {
+    for name in [
+        "klog-0.7.0",
+        "klog-0.7.0-crashed",
+        "klog-0.8.0",
+        "klog-0.8.0-crashed",
+    ] {
         let fixture = fixture::extract(name);
         let replica = TopicPartition::new("replica", 0);
         let is_stored_as_manual = || {
@@ -214,20 +238,149 @@ fn verify_reports_a_segment_that_a_released_manifest_lists_as_lost() {
         ("klog-0.7.0-full-store", "jobs-0", 6, "6..10"),
         // The crash came before the later segments were listed.
         ("klog-0.7.0-full-store-crashed", "jobs-0", 0, "0..5"),
+        ("klog-0.8.0", "app-unlimited-0", 3, "3..5"),
+        ("klog-0.8.0-crashed", "app-unlimited-0", 3, "3..5"),
+        ("klog-0.8.0-store", "samples-0", 42, "42..44"),
+        ("klog-0.8.0-store-crashed", "samples-0", 42, "42..44"),
+        ("klog-0.8.0-full-store", "jobs-0", 6, "6..10"),
+        ("klog-0.8.0-full-store-crashed", "jobs-0", 0, "0..5"),
     ] {
         let fixture = fixture::extract(name);
         let dir = fixture.dir.join(log);
-        let verify = || command::klog(["verify", fixture.dir.to_str().unwrap()]);
         // Without the segment's indexes, only the manifest shows the loss.
         for extension in ["log", "index", "timeindex"] {
             std::fs::remove_file(dir.join(format!("{base:020}.{extension}"))).unwrap();
         }
-        let verified = verify();
+        let verified = verify(&fixture.dir);
         let loss = format!("has lost the segment with offsets {offsets}");
         assert_eq!(verified.code, 1, "{verified:?}");
         assert!(verified.stdout.contains(&loss), "{verified:?}");
 
         std::fs::remove_file(dir.join("09223372036854775807.timeindex.deleted")).unwrap();
-        assert!(!verify().stdout.contains(&loss));
+        assert!(!verify(&fixture.dir).stdout.contains(&loss));
+    }
+}
+
+/// The topics of 0.8.0 that state no `retention.ms`. Each has the offsets 0 to 8, which are older than 7 days.
+const WITHOUT_AGE_LIMIT: [&str; 6] = [
+    "app-limited",
+    "app-unlimited",
+    "codec-only",
+    "reverted",
+    "was-compacted",
+    "was-retained",
+];
+
+#[test]
+fn released_logs_keep_their_stored_defaults_and_protection() {
+    for name in ["klog-0.8.0", "klog-0.8.0-crashed"] {
+        let fixture = fixture::extract(name);
+        let topics_with = |line: &str| {
+            let has_line = |topic: &&str| {
+                let path = fixture.dir.join(format!("{topic}-0/klog.properties"));
+                let properties = std::fs::read_to_string(path).unwrap();
+                properties.lines().any(|found| found == line)
+            };
+            let topics: Vec<_> = WITHOUT_AGE_LIMIT.into_iter().filter(has_line).collect();
+            topics.join(" ")
+        };
+        let check_lines = || {
+            for (line, topics) in [
+                ("defaults=application", "app-limited app-unlimited"),
+                ("default.age=suspended", "reverted"),
+                (
+                    "protected.age.scope=default",
+                    "app-limited app-unlimited reverted",
+                ),
+                ("protected.age=false", "codec-only"),
+                ("protected.size=true", "was-compacted"),
+                ("override.retention.bytes=1000000", "app-limited"),
+            ] {
+                assert_eq!(topics_with(line), topics, "{name}: {line}");
+            }
+        };
+        check_lines();
+        Manager::open_dir(&fixture.dir).unwrap().close().unwrap();
+        check_lines();
+    }
+}
+
+#[test]
+fn inherited_retention_deletes_only_from_the_released_logs_that_allow_it() {
+    for name in ["klog-0.8.0", "klog-0.8.0-crashed"] {
+        for (properties, expected) in [
+            ("", "codec-only"),
+            // An explicit broker key applies unless the topic is protected.
+            (
+                "log.retention.ms=86400000",
+                "app-limited app-unlimited codec-only reverted",
+            ),
+        ] {
+            let fixture = fixture::extract(name);
+            let mut config = ConfigSet::broker();
+            config.load_properties(properties.as_bytes()).unwrap();
+            let config = Arc::new(config.resolve().unwrap());
+            let options = ManagerOptions::new(vec![fixture.dir.clone()], config);
+            let manager = Manager::open(options).unwrap();
+            // Naming a log turns on Kafka's 7 days.
+            let is_shortened = |topic: &&str| {
+                let log = manager.log(&TopicPartition::new(*topic, 0)).unwrap();
+                manager.retain(&log, Pass::Apply).unwrap().log_start > Offset(0)
+            };
+            let shortened: Vec<_> = WITHOUT_AGE_LIMIT.into_iter().filter(is_shortened).collect();
+            assert_eq!(shortened.join(" "), expected, "{name}: {properties}");
+            manager.close().unwrap();
+        }
+    }
+}
+
+#[test]
+fn verify_reports_the_lost_topic_of_a_released_store_until_a_repair() {
+    for name in ["klog-0.8.0-lost-store", "klog-0.8.0-lost-store-crashed"] {
+        let fixture = fixture::extract(name);
+        assert_eq!(command::dump(&fixture.dir), fixture::expected(name));
+        command::recover(&fixture.dir);
+        let verified = verify(&fixture.dir);
+        let loss = "the store has lost the directory of lost-0";
+        assert_eq!(verified.code, 1, "{verified:?}");
+        assert!(verified.stdout.contains(loss), "{verified:?}");
+
+        let repaired = command::klog(["repair", fixture.dir.to_str().unwrap(), "--apply"]);
+        assert_eq!(repaired.code, 0, "{repaired:?}");
+        assert_eq!(verify(&fixture.dir).code, 0);
+    }
+}
+
+/// Each backup in `klog-0.8.0-backups`, and its source.
+const BACKUPS: [(&str, &str); 2] = [("logs", "klog-0.8.0"), ("store", "klog-0.8.0-store")];
+
+#[test]
+fn released_archives_and_copies_restore_the_records_of_their_source() {
+    let fixture = fixture::extract("klog-0.8.0-backups");
+    for (name, source) in BACKUPS {
+        let expected = records(&fixture::expected(source));
+        for (subcommand, extension) in [("restore", "tar"), ("copy", "")] {
+            let backup = fixture.dir.join(name).with_extension(extension);
+            let target = fixture.dir.join(format!("{subcommand}-{name}"));
+            let [from, to] = [&backup, &target].map(|path| path.to_str().unwrap());
+            let restored = command::klog([subcommand, from, to]);
+            assert_eq!(restored.code, 0, "{restored:?}");
+            assert_eq!(verify(&target).code, 0);
+            assert_eq!(records(&command::dump(&target)), expected);
+        }
+    }
+}
+
+#[test]
+fn verify_reports_a_missing_file_that_a_released_inventory_lists() {
+    let fixture = fixture::extract("klog-0.8.0-backups");
+    for (name, _) in BACKUPS {
+        let dir = fixture.dir.join(name);
+        assert_eq!(verify(&dir).code, 0);
+        std::fs::remove_file(dir.join("jobs-0/klog.properties")).unwrap();
+        let verified = verify(&dir);
+        let loss = "jobs-0/klog.properties is missing, but klog.inventory lists it";
+        assert_eq!(verified.code, 1, "{verified:?}");
+        assert!(verified.stdout.contains(loss), "{verified:?}");
     }
 }

@@ -7,7 +7,7 @@ use klog::TopicKind::{History, Queue, Ring, Table};
 use klog::io::{OpenMode, create_dir_all};
 use klog::store::{JobFilter, JobState, Message, Nack, Setting};
 use klog::unstable::{Evidence, LostSegment, lost_segments};
-use klog::{ErrorKind, FileSystem, Offset, SimFs, TimestampMs};
+use klog::{ErrorKind, FileSystem, Offset, Patience, SimFs, TimestampMs};
 
 use crate::key_index::index_files;
 use crate::keys;
@@ -89,6 +89,7 @@ fn version_1_and_the_present_one_hold_the_same() {
 const HOUR_MS: i64 = 3_600_000;
 const AFTER_0_6_0: TimestampMs = TimestampMs(1_798_859_270_000);
 const AFTER_0_7_0: TimestampMs = TimestampMs(1_798_963_855_000);
+const AFTER_0_8_0: TimestampMs = TimestampMs(1_799_116_640_000);
 
 /// The closed and the crashed store that `tests/data/write_release_store.py` wrote, a few seconds later.
 fn stores_of(release: &str, now: TimestampMs) -> [Sim; 2] {
@@ -108,8 +109,9 @@ fn stores_since_format_5() -> impl Iterator<Item = Sim> {
 }
 
 /// The stores that also have manifests, an accepted loss, and a note of the partition that a group reads first.
-fn stores_since_format_7() -> [Sim; 2] {
-    stores_of("0.7.0", AFTER_0_7_0)
+fn stores_since_format_7() -> impl Iterator<Item = Sim> {
+    let format_7 = stores_of("0.7.0", AFTER_0_7_0);
+    format_7.into_iter().chain(stores_of("0.8.0", AFTER_0_8_0))
 }
 
 /// The stores that `tests/data/write_release_full_store.py` wrote.
@@ -118,6 +120,7 @@ fn full_stores() -> impl Iterator<Item = Sim> {
     format_6
         .into_iter()
         .chain(stores_of("0.7.0-full", AFTER_0_7_0))
+        .chain(stores_of("0.8.0-full", AFTER_0_8_0))
 }
 
 fn released_stores() -> impl Iterator<Item = Sim> {
@@ -366,20 +369,21 @@ fn the_unique_timers_of_a_released_store_send_only_keys_without_a_waiting_job() 
     }
 }
 
+fn store_file(sim: &Sim) -> String {
+    let path = std::path::Path::new(&sim.dir).join("klog.store");
+    let file = sim.fs.open(&path, OpenMode::Read).unwrap();
+    let mut content = vec![0; 1000];
+    let length = file.read_at(&mut content, 0).unwrap();
+    String::from_utf8_lossy(&content[..length]).into_owned()
+}
+
 #[test]
 fn a_released_store_keeps_its_identity_and_its_list_of_deleted_topics() {
     for sim in full_stores() {
-        let lines = || {
-            let path = std::path::Path::new(&sim.dir).join("klog.store");
-            let file = sim.fs.open(&path, OpenMode::Read).unwrap();
-            let mut content = vec![0; 1000];
-            let length = file.read_at(&mut content, 0).unwrap();
-            String::from_utf8_lossy(&content[..length]).into_owned()
-        };
-        let before = lines();
+        let before = store_file(&sim);
         // A new limit rewrites the file.
         let process = sim.start_with(limited(8 << 20));
-        let after = lines();
+        let after = store_file(&sim);
         assert!(after.contains("max.bytes=8388608"), "{after}");
         for key in ["id=", "generation=", "deleted="] {
             let line = before.lines().find(|line| line.starts_with(key)).unwrap();
@@ -431,5 +435,45 @@ fn a_released_store_keeps_the_partition_that_a_group_reads_first() {
             .subscribe_with(Some("mail"), &retries(5, 0), NOW)
             .unwrap();
         assert_eq!(worker.receive(NOW).unwrap().partition, 1);
+    }
+}
+
+#[test]
+fn the_handlers_of_a_released_store_finish_a_backlog_above_its_lowered_limit() {
+    for sim in stores_of("0.8.0-lowered", AFTER_0_8_0) {
+        assert!(store_file(&sim).contains("\ngrace.bytes=5328896\n"));
+        let process = sim.start();
+        let store = process.store();
+        assert_eq!(store.status(NOW).unwrap().max_bytes, Some(4 << 20));
+        let (jobs, results) = (store.named("jobs"), store.named("results"));
+        let output = || vec![Message::unkeyed("done")];
+        fails(results.send_all(output(), NOW), ErrorKind::LogFull, "");
+
+        // The store exceeds its limit, so only `grace.bytes` leaves space for the first handlers.
+        let worker = jobs
+            .subscribe_with(Some("mail"), &retries(5, 0), NOW)
+            .unwrap();
+        for number in 0..50 {
+            let job = worker.receive(NOW).unwrap();
+            assert_eq!(text(&job), number.to_string());
+            let patience = Patience::NONE.for_job(job.token);
+            results.send_all(output(), &patience).unwrap();
+            store.ack(job.token, NOW).unwrap();
+        }
+        assert_eq!(read(&results).len(), 50);
+    }
+}
+
+#[test]
+fn a_released_store_warns_of_a_lost_topic_that_was_declared_again() {
+    for sim in stores_of("0.8.0-lost", AFTER_0_8_0) {
+        let process = sim.start_with(recording());
+        let warning = warnings_about(&format!("{}: ", sim.dir)).concat();
+        assert!(
+            warning.contains("the store has lost the directory of lost-0"),
+            "{warning}"
+        );
+        assert_eq!(texts(&read(&process.store().named("kept"))), "first second");
+        assert_eq!(texts(&read(&process.store().named("lost"))), "new");
     }
 }

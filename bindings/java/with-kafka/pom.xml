@@ -19,14 +19,14 @@
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
     <klog.root>${project.basedir}/../../..</klog.root>
-    <klog.jar>${project.basedir}/../target/klog-0.8.0.jar</klog.jar>
+    <klog.jar>${project.basedir}/../target/klog-0.9.0.jar</klog.jar>
   </properties>
 
   <dependencies>
     <dependency>
       <groupId>io.klog</groupId>
       <artifactId>klog</artifactId>
-      <version>0.8.0</version>
+      <version>0.9.0</version>
       <scope>system</scope>
       <systemPath>${klog.jar}</systemPath>
     </dependency>

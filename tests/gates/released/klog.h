@@ -202,6 +202,9 @@ klog_status klog_manager_open(const klog_manager_options *opts, klog_manager *ou
 #define KLOG_OPEN_READ_ONLY 16
 #define KLOG_OPEN_NO_MMAP 32
 #define KLOG_OPEN_CONSUMER 64
+#define KLOG_OPEN_APPLICATION 128
+#define KLOG_OPEN_NO_BACKGROUND 256
+#define KLOG_OPEN_QUIET 512
 typedef struct {
     uint32_t struct_size;
     uint32_t flags;
@@ -219,6 +222,8 @@ klog_status klog_log_open(klog_manager manager, const char *topic_name, size_t t
 #define KLOG_LOG_CREATE 1
 #define KLOG_LOG_HAS_TOPIC_ID 2
 #define KLOG_LOG_MANUAL_HW 4
+#define KLOG_LOG_NEW 8
+#define KLOG_LOG_DIR_ID 16
 typedef struct {
     int32_t record_index;
     int32_t kafka_code;
@@ -318,6 +323,7 @@ klog_status klog_read(klog_log log, int64_t start_offset, const klog_read_option
 #define KLOG_READ_SLICE 4
 #define KLOG_READ_BATCH_INFO 8
 #define KLOG_READ_HAS_EPOCH 16
+#define KLOG_READ_UNCHECKED 32
 #define KLOG_READF_FIRST_INCOMPLETE 1
 #define KLOG_ISOLATION_LOG_END 0
 #define KLOG_ISOLATION_HIGH_WATERMARK 1
@@ -566,6 +572,8 @@ klog_status klog_append_one(klog_log log, const void *key, size_t key_len, const
 KLOG_NODISCARD
 klog_status klog_append_marker(klog_log log, int64_t producer_id, int32_t producer_epoch, uint32_t commit, int32_t coordinator_epoch, klog_append_result *out, klog_error *err);
 KLOG_NODISCARD
+klog_status klog_append_marker_with(klog_log log, int64_t producer_id, int32_t producer_epoch, uint32_t commit, int32_t coordinator_epoch, const klog_append_options *opts, klog_append_result *out, klog_error *err);
+KLOG_NODISCARD
 klog_status klog_append_many(klog_manager manager, klog_append_item *items, size_t count, const klog_append_options *opts, klog_error *err);
 typedef struct {
     klog_log log;
@@ -654,6 +662,8 @@ klog_status klog_cursor_next_packed(klog_cursor cursor, void *buf, size_t cap, k
 KLOG_NODISCARD
 klog_status klog_cursor_seek(klog_cursor cursor, int64_t offset, klog_error *err);
 KLOG_NODISCARD
+klog_status klog_cursor_seek_tail(klog_cursor cursor, uint64_t count, klog_error *err);
+KLOG_NODISCARD
 klog_status klog_cursor_position(klog_cursor cursor, int64_t *offset, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_cursor_skipped(klog_cursor cursor, uint64_t *count, klog_error *err);
@@ -662,6 +672,8 @@ klog_status klog_cursor_get(klog_cursor cursor, int64_t offset, klog_record *rec
 klog_status klog_cursor_close(klog_cursor cursor);
 KLOG_NODISCARD
 klog_status klog_cursor_resume(klog_log log, const char *group, size_t group_len, uint32_t reset, const klog_read_options *opts, klog_cursor *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_get(klog_log log, int64_t offset, uint32_t isolation, void *buf, size_t cap, klog_record *record, size_t *needed, klog_error *err);
 typedef struct {
     uint32_t struct_size;
     uint32_t flags;
@@ -780,6 +792,19 @@ typedef struct {
 KLOG_NODISCARD
 klog_status klog_log_get_info(klog_log log, klog_log_info *out, klog_error *err);
 typedef struct {
+    int64_t base_offset;
+    int64_t end_offset;
+    uint64_t bytes;
+    int64_t max_timestamp_ms;
+    const char *path;
+    uint64_t path_len;
+    uint32_t is_active;
+    uint32_t reserved0;
+    uint64_t reserved[2];
+} klog_segment;
+KLOG_NODISCARD
+klog_status klog_segments(klog_log log, klog_segment *buf, size_t cap, size_t *count, size_t *needed, klog_error *err);
+typedef struct {
     uint32_t struct_size;
     uint32_t flags;
     int64_t timestamp_ms;
@@ -800,6 +825,20 @@ KLOG_NODISCARD
 klog_status klog_epoch_assign(klog_log log, int32_t epoch, int64_t start_offset, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_high_watermark_set(klog_log log, int64_t hw, int64_t *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_high_watermark_raise(klog_log log, int64_t hw, int64_t *out, klog_error *err);
+typedef struct {
+    uint32_t struct_size;
+    int32_t producer_epoch;
+    int32_t last_sequence;
+    int32_t coordinator_epoch;
+    int64_t last_offset;
+    int64_t last_timestamp_ms;
+    int64_t txn_first_offset;
+    uint64_t reserved[3];
+} klog_producer_state;
+KLOG_NODISCARD
+klog_status klog_producer_get(klog_log log, int64_t producer_id, klog_producer_state *out, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_producers(klog_log log, char *buf, size_t cap, size_t *needed, klog_error *err);
 typedef struct {
@@ -887,6 +926,8 @@ KLOG_NODISCARD
 klog_status klog_manager_list(klog_manager manager, char *buf, size_t cap, size_t *needed, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_manager_dir_info(klog_manager manager, uint32_t index, char *buf, size_t cap, size_t *needed, klog_status *state, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_manager_dir_id(klog_manager manager, uint32_t index, uint8_t *id, klog_error *err);
 typedef struct {
     uint32_t struct_size;
     uint32_t flags;
@@ -999,7 +1040,7 @@ uint64_t klog_features(void);
 KLOG_NODISCARD
 klog_status klog_abi_check(uint32_t abi, uint64_t layout_hash_of_header, klog_error *err);
 #define KLOG_ABI 0
-#define KLOG_LAYOUT_HASH 7593671324997486937
+#define KLOG_LAYOUT_HASH 8261190019004695908
 const char *klog_status_name(klog_status status);
 const char *klog_kafka_error_name(int32_t kafka_code);
 #define KLOG_ERR_NULL_ARGUMENT 1
