@@ -904,8 +904,11 @@ typedef struct {
 /**
  * Locks the log directories, then loads and recovers their logs. A directory or log that fails to load is left
  * unchanged and listed by klog_manager_report; the others are served. With KLOG_OPEN_READ_ONLY nothing is locked or
- * written. Another thread can watch with klog_manager_open_progress. Retention does not run here, even with
- * klog.retention.on.roll, so the program can first pass each log's configuration to klog_log_open.
+ * written. Another thread can watch with klog_manager_open_progress. Retention does not run here, so the
+ * program can first pass each log's configuration to klog_log_open.
+ *
+ * Only a stated limit deletes records. Background threads sync, retain and compact the logs, unless the manager has
+ * KLOG_OPEN_NO_BACKGROUND or a manual clock, or only reads. Warnings go to standard error, unless it has KLOG_OPEN_QUIET.
  *
  * Fails, and changes nothing, if no directory is usable (KLOG_ERR_LOG_DIR_NOT_FOUND, KLOG_ERR_KAFKA_STORAGE_ERROR) or
  * if another manager or a broker has locked one (KLOG_ERR_DIR_LOCKED).
@@ -962,19 +965,18 @@ klog_status klog_manager_open(const klog_manager_options *opts,
 #define KLOG_OPEN_CONSUMER 64
 
 /**
- * klog_manager_open: set klog.defaults=application, unless the config states that key. Each log then keeps to the limits
- * that are stated for it, and deletes nothing else. Unknown keys are refused, background threads run unless the clock is
- * manual, and warnings are printed to standard error.
+ * klog_manager_open: has no effect. The defaults that it selected apply to every manager.
  */
 #define KLOG_OPEN_APPLICATION 128
 
 /**
- * klog_manager_open: start no background threads, even with klog.defaults=application. Call klog_tick instead.
+ * klog_manager_open: start no background threads. The program must call klog_tick instead, or nothing is synced or
+ * compacted in the background.
  */
 #define KLOG_OPEN_NO_BACKGROUND 256
 
 /**
- * klog_manager_open: print no warnings, even with klog.defaults=application. Read them with klog_events_open instead.
+ * klog_manager_open: print no warnings to standard error. Read them with klog_events_open instead.
  */
 #define KLOG_OPEN_QUIET 512
 
@@ -1063,9 +1065,8 @@ klog_status klog_log_open(klog_manager manager,
 
 /**
  * In klog_log_options.flags: the caller moves the log's high watermark, with klog_high_watermark_set. It resumes at its
- * last checkpoint, or else at the log start offset. Opening a log with neither this flag nor
- * KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end offset for good. A log that klog has created stores the choice,
- * so that retention and compaction keep to the checkpoint until the log is opened again.
+ * last checkpoint, or else at the log start offset. A log that klog has created stores the choice, and every
+ * later open honours it, with or without the flag, until klog_high_watermark_release.
  */
 #define KLOG_LOG_MANUAL_HW 4
 
@@ -3062,8 +3063,8 @@ klog_status klog_log_alter_config(klog_log log,
  * Writes the log's effective configuration, one topic key a line: key TAB value TAB source TAB suspension LF.
  * The source is DYNAMIC_TOPIC_CONFIG, INTERNAL_TOPIC_CONFIG, DYNAMIC_BROKER_CONFIG, DYNAMIC_DEFAULT_BROKER_CONFIG,
  * STATIC_BROKER_CONFIG or DEFAULT_CONFIG. The suspension is "-", or says why background work does not apply a cleanup
- * policy or a retention limit: not-stated, protected, unmanaged, no-metadata, unreadable, tiered, application or
- * awaits-retention-ms.
+ * policy or a retention limit: not-stated, built-in, unmanaged, no-metadata, unreadable or
+ * tiered.
  *
  * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
  */
@@ -4703,6 +4704,20 @@ klog_status klog_high_watermark_raise(klog_log log,
                                       int64_t hw,
                                       int64_t *out,
                                       klog_error *err);
+
+/**
+ * Ends a log's time as a replica: durably clears the mark that KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT has
+ * stored, and makes the high watermark follow the log end offset. All its records are committed from then on.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
+ *
+ * # Safety
+ *
+ * Each pointer that is not null must be valid for writing.
+ */
+KLOG_NODISCARD
+klog_status klog_high_watermark_release(klog_log log,
+                                        klog_error *err);
 
 /**
  * The state of a producer in one log, as in Kafka's DescribeProducers.

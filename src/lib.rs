@@ -5,7 +5,7 @@
 //! # Which API is for you
 //!
 //! - **The log API** is Kafka's log: an [`Application`] or a [`Manager`], and its [`Log`]s. It has Kafka's partitions, offsets and
-//!   configuration keys, and the program decides when to flush. docs/using/guide.md introduces it.
+//!   configuration keys, and syncs appends in the background. docs/using/guide.md introduces it.
 //! - **The [`Store`]** builds durable queues, event histories and tables on that log. A send is durable when it returns, and several
 //!   processes may share the directory. docs/using/store.md introduces it.
 //!
@@ -58,25 +58,21 @@
 //! | Verify and back up | [`Job`] |
 //! | Survive power loss | [`Log::flush`], [`WriteDurability`] |
 //! | Remove records | [`Manager::retain`], [`Manager::clean`], [`Manager::delete_records`], [`Manager::truncate_to`] |
-//! | Run background tasks (off by default) | [`Background`], or [`Manager::tick`] |
+//! | Run the background tasks of a plain [`Manager`] | [`Background`], or [`Manager::tick`] |
 //! | Monitor | [`Manager::report`], [`EventStream`], [`metrics`] |
 //!
 //! [`Manager`] and [`Log`] are thread-safe.
 //!
-//! The items documented here are the supported API. Hidden modules and methods remain public for compatibility, but some of
-//! them skip steps that crash safety depends on. Only the items in [`unstable`] may change between releases.
+//! The items documented here are the supported API. Hidden modules and methods, and the items in [`unstable`], may change between
+//! releases. Some of them skip steps that crash safety depends on.
 //!
 //! # Retention
 //!
-//! Open an [`Application`]. Its logs keep to the limits that you state, such as `retention.bytes`, and delete nothing else.
-//!
-//! A plain [`Manager`] has Kafka's defaults. Any topic configuration, even a codec alone, then turns on a retention of 7 days, and so
-//! does naming a log to [`Manager::retain`]. Set `retention.ms=-1` to keep the records:
+//! A log keeps to the limits that you state, such as `retention.bytes`, and deletes nothing else. Unlike in Kafka, no age limit is built in:
 //!
 //! ```
 //! let mut config = klog::ConfigSet::broker();
 //! config.set_topic("orders", "compression.type", "zstd")?;
-//! config.set_topic("orders", "retention.ms", "-1")?;
 //! assert_eq!(config.resolve()?.log_config("orders").retention_ms, None);
 //! # Ok::<(), klog::Error>(())
 //! ```

@@ -30,10 +30,10 @@ use std::sync::Arc;
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
-use crate::format::{meta_properties, store_file};
+use crate::format::{dir_limit, meta_properties, store_file};
 use crate::inspect::view::{holders, partitions};
 use crate::inspect::{Selection, ensure_is_dir, is_within};
-use crate::io::{EntryKind, FileSystem, absolute, exists};
+use crate::io::{EntryKind, FileSystem, absolute, exists, read_file};
 use crate::log::{Finding, FindingKind, check_link};
 use crate::manager::read_store_file;
 use crate::sorted::{OrderBy, SortedSet};
@@ -363,6 +363,7 @@ impl<'a> Run<'a> {
                 if let Err(e) = self
                     .copy_metadata(from)
                     .and_then(|()| self.copy_store_file(from))
+                    .and_then(|()| self.copy_limit(from))
                 {
                     self.fail(from % self.targets.len(), None, &e);
                 }
@@ -398,6 +399,26 @@ impl<'a> Run<'a> {
             &path,
             &read_store_file(&*self.sources.fs, source)?.write(),
         )
+    }
+
+    /// Gives the copy the `klog.limit` of its source, or none. A corrupt one is no limit.
+    fn copy_limit(&mut self, from: usize) -> Result<()> {
+        if !self.is_mirrored[from] {
+            return Ok(());
+        }
+        let source = self.sources.selection.dirs[from].join(dir_limit::FILE);
+        let content = read_file(&*self.sources.fs, &source)?;
+        let content = content.filter(|content| dir_limit::parse(content).is_ok());
+        let target = &mut self.targets[from];
+        let (fs, path) = (&*target.fs, target.path.join(dir_limit::FILE));
+        if read_file(fs, &path)? == content {
+            return Ok(());
+        }
+        target.contents.void()?;
+        match content {
+            Some(content) => install::store(fs, &path, &content),
+            None => fs.remove_file(&path),
+        }
     }
 
     /// Stages a log from whichever directory holds it. Returns the index of its target, or `None` if it has failed or was

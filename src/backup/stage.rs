@@ -91,7 +91,8 @@ pub(super) fn loading(
         partition: partition.clone(),
         dir: dir.to_path_buf(),
         fs,
-        clock: Arc::new(ManualClock::new(TimestampMs(0))),
+        // Replayed producers get the time of their segment, which must not lie ahead of the clock.
+        clock: Arc::new(ManualClock::new(TimestampMs(i64::MAX / 2))),
         health: Arc::new(health),
     };
     let options = LoadOptions {

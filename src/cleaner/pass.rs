@@ -127,16 +127,19 @@ pub fn clean(
     options: &PassOptions,
     surroundings: Surroundings<'_>,
 ) -> Result<Cleaned> {
-    clean_and_release(log, examined.clone(), options, surroundings)
+    clean_and_release(log, examined.clone(), options, surroundings, &|_| Ok(()))
 }
 
 /// As [`clean`], but releases each old segment as soon as it is replaced. A deleted file keeps its disk space while it is open, and klog
 /// reserves free space for the copy of only one group of segments.
+///
+/// `before_removal` receives the offset of the last expired tombstone of a group, before the swap that removes it.
 pub(crate) fn clean_and_release(
     log: &Log,
     examined: Examined,
     options: &PassOptions,
     surroundings: Surroundings<'_>,
+    before_removal: &dyn Fn(Offset) -> Result<()>,
 ) -> Result<Cleaned> {
     let dirty = examined.cleanable;
     // A pass with nothing to clean must not move the checkpoint (docs/reference/compatibility.md D87).
@@ -168,6 +171,7 @@ pub(crate) fn clean_and_release(
             surroundings.cancel,
         ),
         config,
+        before_removal,
     };
     surroundings
         .watch
@@ -203,6 +207,8 @@ struct Pass<'a> {
     /// Publishes the progress and waits for the throttle. Its methods fail once the pass is aborted or cancelled.
     reporter: Reporter<'a>,
     config: Arc<LogConfig>,
+    /// See [`clean_and_release`].
+    before_removal: &'a dyn Fn(Offset) -> Result<()>,
 }
 
 impl<'a> Pass<'a> {
@@ -361,13 +367,13 @@ impl<'a> Pass<'a> {
         Ok(groups)
     }
 
-    /// Divides `sources` into the runs within which segments may be merged. Under the rule `merges_by_age` and a maximum age, the largest
+    /// Divides `sources` into the runs within which segments may be merged. Under a maximum age, and unlike in Kafka, the largest
     /// timestamps of a run are in one period. The periods are fixed, so repeated merges cannot widen a segment.
     fn runs_of_one_age(&self, sources: &[Arc<Segment>]) -> Result<Vec<std::ops::Range<usize>>> {
         let mut runs = Vec::new();
         let mut start = 0;
         if let Some(age_ms) = self.config.stated_retention_ms()
-            && self.config.rules.merges_by_age
+            && !self.config.rules.follows_kafka
         {
             let mut run_period = None;
             for (at, segment) in sources.iter().enumerate() {
@@ -514,6 +520,9 @@ impl<'a> Pass<'a> {
         if let Output::Files(files) = &mut output {
             let written = files.finish()?;
             self.reporter.wait_for_throttle(written)?;
+            if let Some(offset) = copy.rewriter.last_dropped_tombstone.take() {
+                (self.before_removal)(offset)?;
+            }
             let new = files.hand_over();
             self.reporter.watch.set_phase(Phase::Swapping);
             self.log.replace_segments(new, replaced, self.shape)?;

@@ -40,6 +40,8 @@ pub(super) struct Rewriter {
     superseded: Superseded,
     /// The memory limit for the records of one batch, if any.
     held_bytes_max: Option<usize>,
+    /// The offset of the last expired tombstone that was dropped, until the caller takes it.
+    pub(super) last_dropped_tombstone: Option<Offset>,
 }
 
 /// The base offset and the last offset delta of a batch.
@@ -122,6 +124,7 @@ impl Rewriter {
             verdicts: Verdicts::default(),
             superseded,
             held_bytes_max,
+            last_dropped_tombstone: None,
         }
     }
 
@@ -238,6 +241,9 @@ impl Rewriter {
                 let fate = filter::fate_of(&decision.rule, &judged.facts, latest);
                 stats.count(fate, 1);
                 kept.of += 1;
+                if fate == Fate::DropTombstone {
+                    self.last_dropped_tombstone = Some(judged.facts.offset);
+                }
                 if fate.keeps() {
                     kept.records += 1;
                     kept.has_tombstone |= !judged.facts.has_value;

@@ -58,8 +58,11 @@ pub struct BrokerConfig {
     pub producer_id_expiration_check_interval_ms: i64,
     /// `transaction.max.timeout.ms`; at least 1.
     pub transaction_max_timeout_ms: i64,
-    /// `klog.defaults`, if it is stated.
-    pub(super) defaults: Option<Defaults>,
+    /// Whether `klog.defaults` is `kafka`.
+    pub(crate) follows_kafka: bool,
+    /// Whether retention applies a broker's built-in 7 days to its partitions, given its properties. Only `klog retain` sets it.
+    #[doc(hidden)]
+    pub retains_as_broker: bool,
     /// `klog.max.open.files`; `None` takes the bound from the process's limit of descriptors.
     pub max_open_files: Option<u32>,
     /// `klog.unmanaged.topics`.
@@ -70,13 +73,16 @@ pub struct BrokerConfig {
     pub on_corruption: OnCorruption,
     /// Whether `klog.on.corruption` is stated. Otherwise the directory of a store is recovered as the store does.
     pub(crate) states_on_corruption: bool,
-    /// `klog.retention.on.roll`.
-    pub retention_on_roll: bool,
+    /// `klog.retention.on.roll`, if it is stated.
+    pub retention_on_roll: Option<bool>,
     /// `klog.dir.max.bytes`; `None` is no limit.
     pub dir_max_bytes: Option<u64>,
-    /// Whether the limit in a directory's `klog.store` applies, because `klog.dir.max.bytes` is not stated.
+    /// Whether the limit that a directory has stored applies, because `klog.dir.max.bytes` is not stated.
     #[doc(hidden)]
     pub uses_stored_limit: bool,
+    /// Whether `dir_max_bytes` replaces the limit that a directory has stored, because that key is stated.
+    #[doc(hidden)]
+    pub stores_limit: bool,
     pub(crate) rules: ManagerRules,
     /// The size of the smallest volume that holds a store. The segments of its topics follow that as they follow a limit.
     pub(crate) store_volume_bytes: Option<u64>,
@@ -166,14 +172,18 @@ impl BrokerConfig {
                 .read(&keys::PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS)
                 .into(),
             transaction_max_timeout_ms: values.read(&keys::TRANSACTION_MAX_TIMEOUT_MS).into(),
-            defaults: Defaults::from_name(&values.read(&keys::DEFAULTS))
-                .filter(|_| values.has(&keys::DEFAULTS)),
+            follows_kafka: Defaults::from_name(&values.read(&keys::DEFAULTS))
+                == Some(Defaults::Kafka),
+            retains_as_broker: false,
             max_open_files: (max_open_files > 0).then_some(max_open_files),
             unmanaged_topics: UnmanagedTopics::from_name(&unmanaged_topics).unwrap_or_default(),
             verify_on_open: values.read(&keys::VERIFY_ON_OPEN),
-            retention_on_roll: values.read(&keys::RETENTION_ON_ROLL),
+            retention_on_roll: values
+                .has(&keys::RETENTION_ON_ROLL)
+                .then(|| values.read(&keys::RETENTION_ON_ROLL)),
             dir_max_bytes: u64::try_from(values.read(&keys::DIR_MAX_BYTES)).ok(),
             uses_stored_limit: !values.has(&keys::DIR_MAX_BYTES),
+            stores_limit: values.has(&keys::DIR_MAX_BYTES),
             rules: ManagerRules::default(),
             store_volume_bytes: None,
             roll_max_unsynced_segments: values
@@ -189,9 +199,17 @@ impl BrokerConfig {
         }
     }
 
-    /// Whether this configuration has `klog.defaults=application`.
-    pub(crate) fn is_application(&self) -> bool {
-        self.defaults == Some(Defaults::Application)
+    /// Whether a store runs the manager.
+    pub(crate) fn is_stores(&self) -> bool {
+        self.rules == ManagerRules::STORE
+    }
+
+    /// Makes a tool that must not free space neither obey a directory's size limit nor change it.
+    #[doc(hidden)]
+    pub fn ignore_dir_limit(&mut self) {
+        self.dir_max_bytes = None;
+        self.uses_stored_limit = false;
+        self.stores_limit = false;
     }
 
     /// The directories of a broker that was configured so: [`Self::log_dirs`], else Kafka's default.

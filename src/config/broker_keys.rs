@@ -85,7 +85,8 @@ keys! {
     LOG_RETENTION_MINUTES: Option<i32> = Key::int_or_null("log.retention.minutes",
         "Minutes for which records are kept, if log.retention.ms is not set; negative for no limit.");
     LOG_RETENTION_HOURS: i32 = Key::int("log.retention.hours", 168,
-        "Hours for which records are kept, if neither the milliseconds nor the minutes are set; negative for no limit.");
+        "Hours for which records are kept, if neither the milliseconds nor the minutes are set; negative for no limit. klog \
+         applies only a stated value, not this default of a broker.");
     LOG_RETENTION_BYTES: i64 = Key::long("log.retention.bytes", -1,
         "Partition size above which the oldest segments are deleted; negative for no limit.").dynamic();
     LOG_CLEANUP_POLICY: Vec<String> = Key::list("log.cleanup.policy", &["delete"],
@@ -222,9 +223,9 @@ keys! {
         "remote.log.storage.manager.impl.prefix", "rsm.config.", TIERED).rule(Rule::NonEmpty).stored();
 
     // 9 Keys of klog itself
-    DEFAULTS: String = Key::string("klog.defaults", "kafka",
-        "With application, a log keeps to the limits that are stated and deletes nothing else, unknown keys are refused, and \
-         background work runs. Each log stores the choice; only an explicit kafka undoes it.").rule(Rule::OneOf(Defaults::NAMES));
+    DEFAULTS: String = Key::string("klog.defaults", "application",
+        "With kafka, logs roll, sync and are cleaned as a broker's are, until the manager closes. Only a stated limit deletes \
+         either way.").rule(Rule::OneOf(Defaults::NAMES));
     MAX_OPEN_FILES: i32 = Key::int("klog.max.open.files", 0,
         "Maximum number of open segment and index files; 0 derives it from the process's descriptor limit.").at_least(0);
     UNMANAGED_TOPICS: String = Key::string("klog.unmanaged.topics", "ignore",
@@ -235,12 +236,12 @@ keys! {
     ON_CORRUPTION: String = Key::string("klog.on.corruption", "truncate",
         "What loading does at a corrupt batch: truncate the log there and save the intact batches that this removes, \
          fail the partition unchanged, or salvage every intact batch. Unless it is stated, a store's partition fails.").rule(Rule::OneOf(OnCorruption::NAMES));
-    RETENTION_ON_ROLL: bool = Key::boolean("klog.retention.on.roll", false,
-        "Whether retention also runs when the program opens a log and after each roll, in the calling thread, and frees the \
-         space at once. Logs that the program has not opened follow at the first roll, tick, full disk or close.");
+    RETENTION_ON_ROLL: bool = Key::boolean("klog.retention.on.roll", true,
+        "Whether retention also runs before a log's first append, after each roll and at the close, and frees the space at once. \
+         With klog.defaults=kafka, and for a broker's partitions, the default is false.");
     DIR_MAX_BYTES: i64 = Key::long("klog.dir.max.bytes", -1,
-        "Maximum size of all that klog stores in each log directory, at least 1 MiB; -1 for no limit. It needs no thread or \
-         tick. klog.on.full says what happens at the limit.").at_least(-1);
+        "Maximum size of all that klog stores in each log directory, at least 1 MiB. The directory stores it, and -1 removes it. It \
+         needs no thread or tick. klog.on.full says what happens at the limit.").at_least(-1);
     ON_FULL: Option<String> = Key::string_or_null("klog.on.full",
         "What happens at a size limit once nothing expired or consumed is left: refuse appends, or delete the oldest \
          records. If unset, klog.dir.max.bytes refuses and retention.bytes deletes.").rule(Rule::OneOf(OnFull::NAMES)).dynamic();

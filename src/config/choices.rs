@@ -95,11 +95,11 @@ choice! {
 choice! {
     /// The value of `klog.defaults`.
     pub(super) Defaults {
-        /// Those of a broker.
+        /// Only a stated limit deletes, and it holds.
         #[default]
-        Kafka = "kafka",
-        /// A log keeps to the limits that are stated, and deletes nothing else.
         Application = "application",
+        /// Logs behave as a broker's do.
+        Kafka = "kafka",
     }
 }
 

@@ -10,9 +10,9 @@ use super::internal_topics::{self, OFFSETS};
 use super::log_config::{LogConfig, TopicDefaults, TopicOverrides};
 use super::resolved::Resolved;
 use super::rules::LogRules;
-use super::settings::{DynamicDefaults, TopicSettings};
+use super::settings::{DynamicDefaults, LIMITS, TopicSettings};
 use super::topic_keys::{
-    CLEANUP_POLICY, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETENTION_MS, TOPIC_KEYS,
+    CLEANUP_POLICY, FLUSH_MS, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETENTION_MS, TOPIC_KEYS,
 };
 use super::value::Value;
 use super::values::Values;
@@ -81,6 +81,11 @@ impl Resolved {
         }
         stated.extend(settings.overrides.values.stated_by(ConfigSource::Topic));
         stated.extend(inherited);
+        if facts.provenance.is_brokers() {
+            // The broker applies its built-in 7 days, so reports need them. `suspends_inherited` keeps klog from applying them.
+            let row = &RETENTION_MS.def;
+            stated.push((row.name, row.default_value(), ConfigSource::Default));
+        }
         let mut config = LogConfig::read(&Values::of(&stated), settings.overrides.clone());
         config.stated = stated;
         config.contradicted_policy = contradicted_policy(facts, &config).map(Box::new);
@@ -90,19 +95,19 @@ impl Resolved {
                 facts.has_remote_cache || self.source.values.read(&REMOTE_LOG_STORAGE_SYSTEM_ENABLE)
             }
         };
-        config.deletion = self.deletion_rules(facts, &settings, &config);
-        // A program that names a log chooses the limits that the log inherits.
+        config.deletion = self.deletion_rules(facts, &config);
+        // A program that names a log chooses the stated limits that the log inherits.
         let applies_if_named = |why| match why {
             None | Some(Suspension::Unmanaged) => true,
             Some(Suspension::NotStated) => self.purpose() == Purpose::Program,
             Some(_) => false,
         };
-        config.retention_ms = config
-            .retention_ms
-            .filter(|_| applies_if_named(config.deletion.age));
-        config.retention_bytes = config
-            .retention_bytes
-            .filter(|_| applies_if_named(config.deletion.size));
+        if !applies_if_named(config.deletion.age) {
+            config.retention_ms = None;
+        }
+        if !applies_if_named(config.deletion.size) {
+            config.retention_bytes = None;
+        }
         config.maps_appends = self.broker.append_mmap;
         // A store to a mapped page needs blocks for every hole in that page.
         config.preallocate &= !config.maps_appends;
@@ -118,10 +123,18 @@ impl Resolved {
                 config.refuses_above = None;
             }
         }
-        if settings.is_application {
-            config.fit_application();
+        let is_declared = settings.declared.is_some();
+        let follows_kafka =
+            !is_declared && (self.broker.follows_kafka || facts.provenance.is_brokers());
+        let has_bounds =
+            !follows_kafka && !is_declared && !internal_topics::is_internal(facts.topic);
+        if has_bounds {
+            config.fit_bounds();
         }
-        config.rules = LogRules::resolve(&config, settings.is_application, self);
+        // A store syncs its logs by itself.
+        config.has_default_flush =
+            !follows_kafka && !self.broker.is_stores() && !config.states(&FLUSH_MS.def);
+        config.rules = LogRules::resolve(&config, follows_kafka, has_bounds, self);
         config
     }
 
@@ -165,15 +178,8 @@ impl Resolved {
         stated
     }
 
-    /// The known settings of the topic, combined with the overrides and the defaults of this run.
+    /// The known settings of the topic, combined with the overrides of this run.
     fn settings(&self, facts: &LogFacts<'_>, inherited: &Stated) -> TopicSettings {
-        let mut settings = self.with_passed_overrides(facts, inherited);
-        self.choose_defaults(facts.topic, &mut settings);
-        settings.is_application &= !facts.provenance.is_brokers();
-        settings
-    }
-
-    fn with_passed_overrides(&self, facts: &LogFacts<'_>, inherited: &Stated) -> TopicSettings {
         let stored = facts.stored.cloned().unwrap_or_default();
         let known = match facts.provenance {
             Provenance::Broker(overrides, _) => TopicSettings::of(overrides),
@@ -184,20 +190,18 @@ impl Resolved {
             (Some(given), Purpose::Program) => {
                 let mut settings = known.replaced(given, &TopicDefaults(Values::of(inherited)));
                 // For a broker's topic, earlier replacements of this run are only in `stored`.
-                settings.protects_age |= stored.protects_age;
-                settings.protects_size |= stored.protects_size;
+                for limit in LIMITS {
+                    if stored.overrides.values.get(limit.def.name) == Some(&Value::Long(-1)) {
+                        settings.overrides.lift(limit);
+                    }
+                }
                 settings
             }
             (Some(given), _) => known.with(given),
         }
     }
 
-    fn deletion_rules(
-        &self,
-        facts: &LogFacts<'_>,
-        settings: &TopicSettings,
-        config: &LogConfig,
-    ) -> DeletionRules {
+    fn deletion_rules(&self, facts: &LogFacts<'_>, config: &LogConfig) -> DeletionRules {
         let is_unverified = matches!(
             facts.provenance,
             Provenance::MetadataAbsent | Provenance::MetadataDisagrees
@@ -211,10 +215,9 @@ impl Resolved {
         };
         let is_managed = forbidden.is_none() && self.manages(facts);
         let unmanaged = (!is_managed).then_some(Suspension::Unmanaged);
-        let limit = |source: ConfigSource, is_protected: bool| {
+        let limit = |source: ConfigSource| {
             let inherited = match source.is_inherited() {
                 false => None,
-                true if is_protected => Some(Suspension::Protected),
                 true if is_unverified => Some(Suspension::NoMetadata),
                 true => self.suspends_inherited(facts, source),
             };
@@ -224,27 +227,17 @@ impl Resolved {
             && config.cleanup_policy.compact
             && config.source_of(&CLEANUP_POLICY.def).is_inherited();
         let deletes = config.cleanup_policy.delete;
-        let default_age = match config.states(&RETENTION_MS.def) {
-            false if settings.is_application => Some(Suspension::Application),
-            false if settings.suspends_default_age => Some(Suspension::AwaitsRetentionMs),
-            _ => None,
-        };
-        let age = limit(config.source_of(&RETENTION_MS.def), settings.protects_age);
         DeletionRules {
             is_managed,
+            is_brokers: facts.provenance.is_brokers(),
             may_be_tiered: config.tiered || is_unverified,
             policy: forbidden
                 .or(guesses_compaction.then_some(Suspension::NoMetadata))
                 .or(unmanaged),
-            age: forbidden
-                .or(default_age)
-                .or(age)
+            age: limit(config.source_of(&RETENTION_MS.def))
                 .filter(|_| deletes && config.retention_ms.is_some()),
-            size: limit(
-                config.source_of(&RETENTION_BYTES.def),
-                settings.protects_size,
-            )
-            .filter(|_| deletes && config.retention_bytes.is_some()),
+            size: limit(config.source_of(&RETENTION_BYTES.def))
+                .filter(|_| deletes && config.retention_bytes.is_some()),
         }
     }
 
@@ -276,19 +269,23 @@ impl Resolved {
             Provenance::Created => true,
             Provenance::Found | Provenance::MetadataAbsent => facts
                 .stored
-                .is_some_and(|stored| !stored.has_only_defaults()),
+                .is_some_and(|stored| !stored.overrides.is_empty()),
             Provenance::Broker(..) => self.purpose() != Purpose::Program,
             // A broker may have changed the topic since the overrides were stored.
             Provenance::MetadataDisagrees => false,
         }
     }
 
-    /// Why a limit from a broker key or a built-in default does not apply.
+    /// Why a limit from a broker key, or a broker's built-in one, does not apply.
     fn suspends_inherited(&self, facts: &LogFacts<'_>, source: ConfigSource) -> Option<Suspension> {
-        let is_explicit = source != ConfigSource::Default;
+        let is_built_in = source == ConfigSource::Default;
+        let shows_broker = self.purpose() == Purpose::Report || self.broker.retains_as_broker;
+        if is_built_in && !shows_broker {
+            return Some(Suspension::BuiltIn);
+        }
         let applies = match (self.purpose(), facts.provenance) {
             _ if source == ConfigSource::CommandBroker => true,
-            (_, Provenance::Created) if is_explicit => true,
+            (_, Provenance::Created) => true,
             (Purpose::Program, _) => self.requests(facts.topic),
             (_, Provenance::Broker(..))
                 if self.source.has_properties
@@ -296,12 +293,12 @@ impl Resolved {
             {
                 true
             }
-            (Purpose::Report, Provenance::Broker(..)) if is_explicit => true,
+            (Purpose::Report, Provenance::Broker(..)) if !is_built_in => true,
             // Even a dynamic limit is void if the static default policy is `compact`.
             (_, Provenance::Broker(..)) => return Some(Suspension::NoProperties),
-            // Nothing is known, so a report shows Kafka's defaults and says so.
+            // Nothing is known, so a report shows what the keys would do.
             (Purpose::Report, _) if !self.manages(facts) => true,
-            _ => is_explicit && self.manages_all(),
+            _ => self.manages_all(),
         };
         (!applies).then_some(Suspension::NotStated)
     }

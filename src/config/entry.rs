@@ -3,8 +3,11 @@
 use std::fmt;
 
 use super::key::{KeyDef, Scope};
-use super::log_config::LogConfig;
-use super::topic_keys::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, TOPIC_KEYS};
+use super::log_config::{LogConfig, TopicOverrides};
+use super::settings::LIMITS;
+use super::topic_keys::{
+    CLEANUP_POLICY, MAX_COMPACTION_LAG_MS, RETENTION_BYTES, RETENTION_MS, TOPIC_KEYS,
+};
 use super::value::Value;
 use super::values::find;
 
@@ -26,7 +29,7 @@ pub enum ConfigSource {
     DynamicDefaultBroker,
     /// A broker key passed at open, or in `server.properties`.
     StaticBroker,
-    /// Kafka's built-in default.
+    /// The built-in default.
     Default,
 }
 
@@ -59,8 +62,6 @@ pub enum Suspension {
     Tiered,
     /// The log's `klog.properties` cannot be used.
     Unreadable,
-    /// An override that kept records longer was omitted from a replacement, or lost.
-    Protected,
     /// The log is a broker's, and no intact metadata describes it.
     NoMetadata,
     /// The value depends on the broker's `server.properties`, which the command was not given.
@@ -69,10 +70,8 @@ pub enum Suspension {
     NotStated,
     /// The log is unmanaged.
     Unmanaged,
-    /// The value is Kafka's built-in one, and the log follows `klog.defaults=application`.
-    Application,
-    /// The value is Kafka's built-in one. The topic's text had an unknown key, or the log has left `klog.defaults=application`.
-    AwaitsRetentionMs,
+    /// The value is a broker's built-in one, which nobody has stated.
+    BuiltIn,
 }
 
 impl Suspension {
@@ -82,13 +81,11 @@ impl Suspension {
         match self {
             Self::Tiered => "tiered",
             Self::Unreadable => "unreadable",
-            Self::Protected => "protected",
             Self::NoMetadata => "no-metadata",
             Self::NoProperties => "no-properties",
             Self::NotStated => "not-stated",
             Self::Unmanaged => "unmanaged",
-            Self::Application => "application",
-            Self::AwaitsRetentionMs => "awaits-retention-ms",
+            Self::BuiltIn => "built-in",
         }
     }
 }
@@ -98,16 +95,14 @@ impl fmt::Display for Suspension {
         f.write_str(match self {
             Self::Tiered => "the log uses tiered storage, so only its broker may delete segments",
             Self::Unreadable => "the log's klog.properties cannot be used",
-            Self::Protected => {
-                "an earlier override was omitted or lost; state the topic's cleanup.policy or retention.ms again"
-            }
             Self::NoMetadata => "no intact broker metadata describes the log",
             Self::NoProperties => "the broker's static configuration is unknown; pass --properties",
-            Self::NotStated => "not stated for this topic; a program that passes a topic config does apply it",
+            Self::NotStated => {
+                "not stated for this topic; a program that passes a topic config does apply it"
+            }
             Self::Unmanaged => "the log is unmanaged",
-            Self::Application => "the log has klog.defaults=application, so only a stated limit deletes",
-            Self::AwaitsRetentionMs => {
-                "the topic was passed an unknown key, or has left klog.defaults=application; state retention.ms"
+            Self::BuiltIn => {
+                "nobody has stated it, so only the broker and `klog retain --properties` apply it"
             }
         })
     }
@@ -144,6 +139,8 @@ pub(super) type Stated = Vec<(&'static str, Value, ConfigSource)>;
 pub(crate) struct DeletionRules {
     /// Whether passes over all logs include this one.
     pub(crate) is_managed: bool,
+    /// Whether a broker owns the log, or may own it.
+    pub(crate) is_brokers: bool,
     /// Whether the log may start in remote storage, below its first local segment.
     pub(crate) may_be_tiered: bool,
     pub(crate) policy: Option<Suspension>,
@@ -169,7 +166,11 @@ impl LogConfig {
 
     fn entry_of(&self, row: &KeyDef) -> Option<ConfigEntry> {
         let stated = self.stated.iter().find(|(key, ..)| *key == row.name);
-        let value = stated.map_or_else(|| row.default_value(), |(_, value, _)| value.clone());
+        let value = match stated {
+            Some((_, value, _)) => value.clone(),
+            None if row.name == RETENTION_MS.def.name => Value::Long(-1),
+            None => row.default_value(),
+        };
         let suspensions = [
             (CLEANUP_POLICY.def.name, self.deletion.policy),
             (RETENTION_MS.def.name, self.deletion.age),
@@ -213,13 +214,6 @@ impl LogConfig {
         }
     }
 
-    /// Whether retention under this configuration applies the built-in 7 days.
-    pub(crate) fn has_built_in_age(&self) -> bool {
-        self.cleanup_policy.delete
-            && self.retention_ms.is_some()
-            && self.source_of(&RETENTION_MS.def) == ConfigSource::Default
-    }
-
     /// `retention.ms`, if it is stated and background work applies it.
     pub(crate) fn stated_retention_ms(&self) -> Option<i64> {
         let is_applied = self.cleanup_policy.delete && self.deletion.age.is_none();
@@ -236,6 +230,60 @@ impl LogConfig {
             "cleanup.policy={given} contradicts the topic's {known}, and removes records that the topic keeps; omit the \
              override to apply the topic's own policy"
         ))
+    }
+
+    /// Whether retention runs before the log's first append and after each roll.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn retains_on_roll(&self) -> bool {
+        self.rules.retains_on_roll && self.deletion.is_managed
+    }
+
+    /// The warnings about stated limits that cannot hold under this configuration.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn limit_warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::from_iter(self.size_limit_warning());
+        // A broker's topics often have such limits, and klog cannot change them. A store chooses the policy by itself.
+        if self.deletion.is_brokers || self.declared.is_some() {
+            return warnings;
+        }
+        let own = &self.overrides.values;
+        let mut ignore = |key: &str, value: i64, needed: &str| {
+            warnings.push(format!(
+                "{key}={value} has no effect, because cleanup.policy has no {needed}; set cleanup.policy=compact,delete, or omit the limit"
+            ));
+        };
+        for limit in LIMITS {
+            if own.has(limit) && own.read(limit) >= 0 && !self.cleanup_policy.delete {
+                ignore(limit.def.name, own.read(limit), "delete");
+            }
+        }
+        let lag_ms = own.read(&MAX_COMPACTION_LAG_MS);
+        if lag_ms < i64::MAX && !self.cleanup_policy.compact {
+            ignore(MAX_COMPACTION_LAG_MS.def.name, lag_ms, "compact");
+        }
+        warnings
+    }
+
+    /// The warnings about limits that broker keys state, and that the topic has lifted although `passed` does not say so.
+    pub(crate) fn lifted_limit_warnings(&self, passed: &TopicOverrides) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for limit in LIMITS {
+            let (name, own) = (limit.def.name, &self.overrides.values);
+            let is_lifted = own.has(limit) && !passed.values.has(limit);
+            let is_inherited = self.stated.iter().any(|(key, value, source)| {
+                let is_broker_key = source.is_inherited() && *source != ConfigSource::Default;
+                *key == name && is_broker_key && *value != Value::Long(-1)
+            });
+            if is_lifted && is_inherited && self.cleanup_policy.delete && self.declared.is_none() {
+                warnings.push(format!(
+                    "the topic keeps {name}=-1 despite the manager's limit, because an earlier config kept its records; state {name} \
+                     for the topic, or delete that key (`klog config --delete`)"
+                ));
+            }
+        }
+        warnings
     }
 
     /// A warning if segments are so large that `retention.bytes` cannot hold.

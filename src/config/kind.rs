@@ -2,11 +2,12 @@
 
 use std::fmt;
 
-use super::application::segment_ms_within;
+use super::bounds::segment_ms_within;
 use super::log_config::{LogConfig, TopicOverrides, segment_bytes_within};
+use super::settings::LIMITS;
 use super::topic_keys::{
-    CLEANUP_POLICY, INDEX_INTERVAL_BYTES, ON_FULL, RETENTION_BYTES, RETENTION_GROUPS, RETENTION_MS,
-    SEGMENT_BYTES, SEGMENT_MS,
+    CLEANUP_POLICY, INDEX_INTERVAL_BYTES, ON_FULL, RETENTION_GROUPS, RETENTION_MS, SEGMENT_BYTES,
+    SEGMENT_MS,
 };
 use super::value::Value;
 use crate::error::{Error, ErrorKind, Result};
@@ -74,12 +75,10 @@ impl TopicKind {
 
     /// Sets the keys that follow from the kind, and keeps limits from being inherited.
     pub(super) fn impose(self, overrides: &mut TopicOverrides) {
-        let values = &mut overrides.values;
-        for key in [&RETENTION_MS, &RETENTION_BYTES] {
-            if !values.has(key) {
-                values.set(&key.def, Value::Long(-1));
-            }
+        for limit in LIMITS {
+            overrides.lift(limit);
         }
+        let values = &mut overrides.values;
         let policy: &[&str] = match self {
             Self::Table if values.read(&RETENTION_MS) >= 0 => &["compact", "delete"],
             Self::Table => &["compact"],
@@ -138,6 +137,12 @@ impl LogConfig {
     #[must_use]
     pub fn kind(&self) -> Option<TopicKind> {
         self.declared.map(|declared| declared.kind)
+    }
+
+    /// Whether offsets below the cleaner checkpoint may lack a record although the policy is `delete`, so that a count must read the
+    /// batches. A history or a ring has such gaps if records were erased, or if it was restored from a cluster.
+    pub(crate) fn may_have_gaps(&self) -> bool {
+        self.kind().is_some_and(|kind| kind != TopicKind::Table)
     }
 
     /// The partition count that a store has declared for the topic.

@@ -4,13 +4,11 @@
 //!
 //! Implements config.md 4.5, 5 and 6.8.
 
-use std::sync::Arc;
-
 use super::choices::{CleanupPolicy, Compression, OnFull, TimestampType};
 use super::entry::{ConfigEntry, ConfigSource, DeletionRules, Stated, Suspension};
 use super::kind::Declared;
 use super::rules::LogRules;
-use super::set::{ConfigSet, ConfigWarning};
+use super::set::ConfigWarning;
 use super::topic_keys as keys;
 use super::value::Value;
 use super::values::Values;
@@ -25,24 +23,22 @@ pub struct TopicDefaults(pub(super) Values);
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicOverrides {
     pub(super) values: Values,
-    pub(super) origin: Origin,
+    pub(super) warnings: Warnings,
 }
 
-/// The set that overrides came from, if it has warnings. The manager reports those, or refuses the overrides.
+/// The warnings of the set that overrides came from, which the manager reports.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Origin {
-    pub(super) set: Option<Arc<ConfigSet>>,
-}
+pub(super) struct Warnings(pub(super) Vec<ConfigWarning>);
 
-/// Overrides with the same values are equal, whatever their origin.
-impl PartialEq for Origin {
+/// Overrides with the same values are equal, whatever their warnings.
+impl PartialEq for Warnings {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-/// The effective configuration of one log. [`Default`] is what Kafka gives a topic without overrides on a broker
-/// without settings. Durations are milliseconds and never negative.
+/// The effective configuration of one log. [`Default`] has Kafka's default for each key, but no
+/// age limit. Durations are milliseconds and never negative.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 #[expect(
@@ -91,7 +87,7 @@ pub struct LogConfig {
     pub preallocate: bool,
     /// `retention.bytes`: bytes above which the oldest segments go; `None` is no limit.
     pub retention_bytes: Option<u64>,
-    /// `retention.ms`: age at which records go; `None` is for ever, 0 takes all that is not in the active segment.
+    /// `retention.ms`: age at which records are deleted; `None` unless a limit is stated.
     pub retention_ms: Option<i64>,
     /// Bytes at which a segment is full: `internal.segment.bytes` if it was given, else `segment.bytes` (config.md
     /// 5.1). Tests may set any number; a negative one is 0 here.
@@ -118,6 +114,8 @@ pub struct LogConfig {
     pub(crate) grown_roll_bytes_max: u32,
     /// Whether a log that is synced often is filled with zeros ahead: unless `preallocate=false` is stated.
     pub(crate) fills_for_syncs: bool,
+    /// Whether appends are synced in the background although `flush.ms` is not stated. `log/dir/sync_requests.rs` has the interval.
+    pub(crate) has_default_flush: bool,
     /// `klog.append.mmap`.
     pub(crate) maps_appends: bool,
     pub(crate) declared: Option<Declared>,
@@ -136,13 +134,7 @@ impl Default for LogConfig {
 
 impl TopicOverrides {
     pub(crate) fn warnings(&self) -> &[ConfigWarning] {
-        self.origin.set.as_ref().map_or(&[], |set| set.warnings())
-    }
-
-    /// Whether their text had a line that was not applied.
-    pub(crate) fn has_skipped_lines(&self) -> bool {
-        let set = self.origin.set.as_ref();
-        set.is_some_and(|set| !set.skipped.is_empty())
+        &self.warnings.0
     }
 
     /// The keys that the topic overrides, by name.
@@ -243,7 +235,8 @@ impl LogConfig {
             min_compaction_lag_ms: values.read(&keys::MIN_COMPACTION_LAG_MS),
             preallocate: values.read(&keys::PREALLOCATE),
             retention_bytes: u64::try_from(values.read(&keys::RETENTION_BYTES)).ok(),
-            retention_ms: (retention_ms >= 0).then_some(retention_ms),
+            retention_ms: (values.has(&keys::RETENTION_MS) && retention_ms >= 0)
+                .then_some(retention_ms),
             segment_bytes: unsigned(segment_bytes),
             segment_index_bytes: unsigned(values.read(&keys::SEGMENT_INDEX_BYTES)),
             segment_jitter_ms: values.read(&keys::SEGMENT_JITTER_MS),
@@ -258,6 +251,7 @@ impl LogConfig {
             segment_bytes_max: u32::MAX,
             grown_roll_bytes_max: 0,
             fills_for_syncs: values.read(&keys::PREALLOCATE) || !values.has(&keys::PREALLOCATE),
+            has_default_flush: false,
             maps_appends: false,
             declared: None,
             rules: LogRules::default(),
@@ -290,6 +284,12 @@ impl LogConfig {
     #[inline]
     pub(crate) fn roll_bytes(&self) -> u32 {
         self.segment_bytes.min(self.segment_bytes_max)
+    }
+
+    /// Whether the log gives its producers the time of their last append, by which they expire. With `LogAppendTime` their batches have
+    /// that time already.
+    pub(crate) fn dates_producers(&self) -> bool {
+        !self.rules.follows_kafka && self.timestamp_type == TimestampType::CreateTime
     }
 
     /// Whether the log loses its oldest records at `klog.dir.max.bytes`.

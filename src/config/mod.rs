@@ -13,7 +13,7 @@
 //!
 //! Implements config.md.
 
-mod application;
+mod bounds;
 mod broker_config;
 mod broker_keys;
 mod choices;
@@ -34,13 +34,12 @@ mod settings;
 mod suggest;
 #[cfg(test)]
 mod tests;
-mod text_faults;
 mod topic_keys;
 mod topic_name;
 mod value;
 mod values;
 
-pub(crate) use application::{COMPACTED_ROLL_BYTES_MIN, compacted_roll_bytes, segment_ms_within};
+pub(crate) use bounds::{COMPACTED_ROLL_BYTES_MIN, compacted_roll_bytes, segment_ms_within};
 pub use broker_config::{BrokerConfig, CleanerConfig, CordonedDirs};
 pub use choices::{
     CleanupPolicy, Compression, OnCorruption, OnFull, TimestampType, UnmanagedTopics,

@@ -32,14 +32,10 @@ impl ConfigSet {
     /// Checks across keys (config.md 6, in its order) and gives the typed configuration.
     ///
     /// # Errors
-    /// `InvalidConfig` with the first check that fails; `InvalidArgument` if this is not a set of broker keys. With
-    /// `klog.defaults=application`, `UnknownConfig` if a text had an unknown key.
+    /// `InvalidConfig` with the first check that fails; `InvalidArgument` if this is not a set of broker keys.
     pub fn resolve(&self) -> Result<Resolved> {
         self.expect_scope(Scope::Broker)?;
         let broker = BrokerConfig::read(&self.values);
-        if broker.is_application() && !self.skipped.is_empty() {
-            return self.strict()?.resolve();
-        }
         let topic_values = self.values.to_topic_values();
         check_across_keys(&self.values, &topic_values)?;
         let topic_defaults = TopicDefaults::from_broker(topic_values)?;
@@ -70,11 +66,6 @@ impl Resolved {
     /// # Errors
     /// As [`ConfigSet::with_changes`] and [`ConfigSet::resolve`].
     pub fn with_changes(&self, changes: &ConfigSet) -> Result<Self> {
-        let changes = if self.broker.is_application() {
-            &changes.strict()?
-        } else {
-            changes
-        };
         let mut changed = self.source.with_changes(changes)?.resolve()?;
         // The limit cannot change while logs are open, and may have come from a directory.
         changed.broker.dir_max_bytes = self.broker.dir_max_bytes;
@@ -100,19 +91,6 @@ impl Resolved {
             .insert(topic.to_owned(), overrides.clone());
         changed.broker.store_volume_bytes = self.broker.store_volume_bytes;
         Ok(changed)
-    }
-
-    /// The overrides that a program has passed for `topic`, as this manager reads them. See `text_faults.rs`.
-    pub(crate) fn accept(&self, topic: &str, passed: &TopicOverrides) -> Result<TopicOverrides> {
-        match &passed.origin.set {
-            Some(set) if self.broker.is_application() => {
-                let strict = set.strict();
-                strict
-                    .map_err(|e| e.context(format_args!("topic {topic}")))?
-                    .topic_overrides()
-            }
-            _ => Ok(passed.clone()),
-        }
     }
 
     /// Whether this run is a program's, which applies its logs' rules without being asked to.

@@ -7,22 +7,21 @@
 
 use std::collections::HashSet;
 use std::fmt;
-use std::sync::Arc;
 
-use super::broker_keys::DEFAULTS;
-use super::choices::Defaults;
 use super::effective::Purpose;
 use super::key::{KeyDef, Scope};
-use super::log_config::{Origin, TopicOverrides};
+use super::log_config::{TopicOverrides, Warnings};
 use super::other_keys::{OldKey, find_old_key, is_cluster_key};
 use super::properties::{Property, parse_properties};
 use super::suggest::advice;
-use super::text_faults::{BYTE_ORDER_MARK, MarkedLine, SkippedLine};
 use super::topic_name;
 use super::value::{Value, parse};
 use super::values::{Values, find};
 use crate::error::{Error, ErrorKind, Result};
 use crate::sorted::{SortedMap, SortedSet};
+
+/// The UTF-8 byte-order mark, with which some editors start a file.
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Something about a configuration that is no error.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,9 +71,7 @@ pub struct ConfigSet {
     pub(super) on_top: SortedSet<&'static str>,
     pub(super) values: Values,
     pub(super) topics: SortedMap<String, TopicOverrides>,
-    /// The lines of its texts that were not applied.
-    pub(super) skipped: Vec<SkippedLine>,
-    pub(super) warnings: Vec<ConfigWarning>,
+    warnings: Vec<ConfigWarning>,
     /// Texts of `warnings`: each is given once.
     warned: HashSet<String>,
 }
@@ -104,7 +101,7 @@ impl Known {
 }
 
 impl ConfigSet {
-    /// An empty set of broker keys: Kafka's defaults.
+    /// An empty set of broker keys.
     #[must_use]
     pub fn broker() -> Self {
         Self::new(Scope::Broker)
@@ -134,7 +131,6 @@ impl ConfigSet {
             on_top: SortedSet::new(),
             values: Values::default(),
             topics: SortedMap::new(),
-            skipped: Vec::new(),
             warnings: Vec::new(),
             warned: HashSet::new(),
         }
@@ -202,23 +198,19 @@ impl ConfigSet {
     /// Sets what a properties text says, on top of what is set already. For a broker it may have lines
     /// `topic.<name>.<key>` too; `<key>` is the longest topic key that ends the line and leaves a valid name.
     ///
-    /// Returns the warnings that this text adds, of unknown keys too; they are also kept for [`Self::warnings`]. With
-    /// `klog.defaults=application`, an unknown key fails when the set is resolved or passed to a manager.
+    /// Returns the warnings that this text adds; they are also kept for [`Self::warnings`]. A byte-order mark is ignored.
     ///
     /// # Errors
-    /// `InvalidConfig` for a bad value or a malformed text; the line is in the message and in
+    /// `InvalidConfig` for a bad value or a malformed text. `UnknownConfig` for an unknown topic key, and for an unknown key that
+    /// starts with `log.` or `klog.`; any other may be a plug-in's, and is a warning. The line is in the message and in
     /// [`Error::record_index`].
     pub fn load_properties(&mut self, text: &[u8]) -> Result<Vec<ConfigWarning>> {
-        let unmarked = text.strip_prefix(BYTE_ORDER_MARK);
-        let properties = parse_properties(unmarked.unwrap_or(text))?;
+        let properties = parse_properties(text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text))?;
         // On a copy, for an error must leave nothing behind.
         let mut loaded = self.clone();
         loaded.has_properties = self.purpose != Purpose::Program;
         for property in &properties {
-            // Nothing is deleted because of this one key, so it is read even behind the mark.
-            let is_marked =
-                unmarked.is_some() && property.line == 1 && property.key != DEFAULTS.def.name;
-            loaded.load(property, is_marked).map_err(|error| {
+            loaded.load(property).map_err(|error| {
                 error
                     .context(format_args!("line {}", property.line))
                     .at_record(property.line)
@@ -269,22 +261,12 @@ impl ConfigSet {
         self.expect_scope(Scope::Topic)?;
         Ok(TopicOverrides {
             values: self.values.clone(),
-            origin: Origin {
-                set: (!self.warnings.is_empty()).then(|| Arc::new(self.clone())),
-            },
+            warnings: Warnings(self.warnings.clone()),
         })
     }
 
-    /// Sets `klog.defaults=application`, unless that key is stated.
-    pub(crate) fn default_to_application(&mut self) -> Result<()> {
-        if self.values.has(&DEFAULTS) {
-            return Ok(());
-        }
-        self.set(DEFAULTS.def.name, Defaults::Application.name())
-    }
-
-    /// Applies one line. `is_marked` says that it follows a byte-order mark.
-    fn load(&mut self, property: &Property, is_marked: bool) -> Result<()> {
+    /// Applies one line.
+    fn load(&mut self, property: &Property) -> Result<()> {
         let Property { line, key, value } = property;
         let topic_line = if self.scope == Scope::Broker {
             topic_name::split_line(key)
@@ -295,13 +277,10 @@ impl ConfigSet {
             Some((_, topic_key)) => Known::of(Scope::Topic, topic_key),
             None => Known::of(self.scope, key),
         };
-        if let Some((topic, _)) = topic_line.filter(|_| !is_marked) {
+        if let Some((topic, _)) = topic_line {
             self.overrides_mut(topic);
         }
         match known {
-            Known::Row(row) if is_marked => {
-                self.skip_marked(property, topic_line.map(|(topic, _)| topic), row);
-            }
             Known::Row(row) => {
                 let in_topic = |error: Error| match topic_line {
                     Some((topic, _)) => error.context(format_args!("topic {topic}")),
@@ -323,45 +302,13 @@ impl ConfigSet {
             }
             Known::Old(old) => self.warn(Some(*line), key, old.warning(key)),
             Known::Cluster => {}
-            Known::Unknown => {
+            Known::Unknown if may_be_plug_ins(self.scope, key) => {
                 let text = unknown(self.scope, key).message().to_string();
-                let warning = self.warn_of_line(property, text);
-                self.skipped.push(SkippedLine::UnknownKey(warning));
+                self.warn(Some(*line), key, text);
             }
+            Known::Unknown => return Err(unknown(self.scope, key)),
         }
         Ok(())
-    }
-
-    /// Keeps a line that follows a byte-order mark for [`Self::strict`].
-    fn skip_marked(&mut self, property: &Property, topic: Option<&str>, row: &KeyDef) {
-        let text = format!(
-            "{} follows a byte-order mark, so it is an unknown key, as in Kafka; save the text without the mark",
-            property.key
-        );
-        let values = match topic {
-            Some(topic) => self.topics.get(topic).map(|overrides| &overrides.values),
-            None => Some(&self.values),
-        };
-        let line = MarkedLine {
-            earlier: values.and_then(|values| values.get(row.name)).cloned(),
-            warning: self.warn_of_line(property, text),
-            topic: topic.map(str::to_owned),
-            key: *row,
-            value: match parse(row, &property.value) {
-                Ok(parsed) => Ok(parsed.value),
-                Err(error) => Err(error.message().to_owned()),
-            },
-        };
-        self.skipped.push(SkippedLine::Marked(Box::new(line)));
-    }
-
-    fn warn_of_line(&mut self, property: &Property, text: String) -> ConfigWarning {
-        self.warn(Some(property.line), &property.key, text.clone());
-        ConfigWarning {
-            line: Some(property.line),
-            key: property.key.clone(),
-            text,
-        }
     }
 
     /// Parses a value; `written` is the key with which warnings are filed.
@@ -394,7 +341,7 @@ impl ConfigSet {
         }
     }
 
-    pub(super) fn overrides_mut(&mut self, topic: &str) -> &mut TopicOverrides {
+    fn overrides_mut(&mut self, topic: &str) -> &mut TopicOverrides {
         self.topics.entry(topic.to_string()).or_default()
     }
 
@@ -418,6 +365,14 @@ impl ConfigSet {
             self.scope
         )))
     }
+}
+
+/// Whether an unknown key in a text may be meant for a broker's plug-in. Any other is a mistake, after which a limit would not hold.
+fn may_be_plug_ins(scope: Scope, key: &str) -> bool {
+    let prefixes = ["log.", "klog.", topic_name::PREFIX];
+    scope == Scope::Broker
+        && !prefixes.iter().any(|prefix| key.starts_with(prefix))
+        && find(Scope::Topic, key).is_none()
 }
 
 fn unknown(scope: Scope, key: &str) -> Error {

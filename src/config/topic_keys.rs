@@ -52,7 +52,8 @@ keys! {
         "Records after which the log is flushed to disk.")
         .at_least(1).from(&[same("log.flush.interval.messages")]);
     FLUSH_MS: i64 = Key::long("flush.ms", i64::MAX,
-        "Milliseconds from the first unflushed append until the background thread or a tick flushes the log.")
+        "Milliseconds from the first unflushed append until the background thread or a tick flushes the log. Unless it is \
+         stated, klog flushes after 1 second, and after up to 30 with many active logs.")
         .at_least(0).from(&[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")]);
     FOLLOWER_THROTTLED_REPLICAS: Vec<String> = Key::list("follower.replication.throttled.replicas", &[], THROTTLE)
         .rule(Rule::Replicas).stored();
@@ -116,7 +117,7 @@ keys! {
         "Partition size above which the oldest segments are deleted; negative for no limit.")
         .from(&[same("log.retention.bytes")]);
     RETENTION_MS: i64 = Key::long("retention.ms", 604_800_000,
-        "Milliseconds for which records are kept; -1 for no limit.")
+        "Milliseconds for which records are kept; -1 for no limit. klog applies only a stated value, not this default of a broker.")
         .at_least(-1).from(&[same("log.retention.ms"), times("log.retention.minutes", MINUTES),
             times("log.retention.hours", HOURS)]);
     SEGMENT_BYTES: i32 = Key::int("segment.bytes", 1_073_741_824,

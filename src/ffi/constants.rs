@@ -30,13 +30,12 @@ pub const KLOG_OPEN_NO_MMAP: u32 = 32;
 /// directory, and locks it until the manager is closed. It cannot be combined with KLOG_OPEN_READ_ONLY.
 /// A cursor at the log end refreshes its log, even without a timeout.
 pub const KLOG_OPEN_CONSUMER: u32 = 64;
-/// klog_manager_open: set klog.defaults=application, unless the config states that key. Each log then keeps to the limits
-/// that are stated for it, and deletes nothing else. Unknown keys are refused, background threads run unless the clock is
-/// manual, and warnings are printed to standard error.
+/// klog_manager_open: has no effect. The defaults that it selected apply to every manager.
 pub const KLOG_OPEN_APPLICATION: u32 = 128;
-/// klog_manager_open: start no background threads, even with klog.defaults=application. Call klog_tick instead.
+/// klog_manager_open: start no background threads. The program must call klog_tick instead, or nothing is synced or
+/// compacted in the background.
 pub const KLOG_OPEN_NO_BACKGROUND: u32 = 256;
-/// klog_manager_open: print no warnings, even with klog.defaults=application. Read them with klog_events_open instead.
+/// klog_manager_open: print no warnings to standard error. Read them with klog_events_open instead.
 pub const KLOG_OPEN_QUIET: u32 = 512;
 
 /// klog_manager_close: write nothing and drop the records queued in appenders, as a crash would; the next open
@@ -58,9 +57,8 @@ pub const KLOG_LOG_CREATE: u32 = 1;
 /// klog_log_open: use klog_log_options.topic_id.
 pub const KLOG_LOG_HAS_TOPIC_ID: u32 = 2;
 /// In klog_log_options.flags: the caller moves the log's high watermark, with klog_high_watermark_set. It resumes at its
-/// last checkpoint, or else at the log start offset. Opening a log with neither this flag nor
-/// KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end offset for good. A log that klog has created stores the choice,
-/// so that retention and compaction keep to the checkpoint until the log is opened again.
+/// last checkpoint, or else at the log start offset. A log that klog has created stores the choice, and every
+/// later open honours it, with or without the flag, until klog_high_watermark_release.
 pub const KLOG_LOG_MANUAL_HW: u32 = 4;
 /// klog_log_open: like KLOG_LOG_CREATE, but also while a log directory is offline. The caller guarantees that no earlier
 /// run has created the log, or tried to, unless it was deleted since. Otherwise it may exist twice when the directory is

@@ -124,8 +124,9 @@ fn open_log(
     let topic_id = (options.flags & KLOG_LOG_HAS_TOPIC_ID != 0).then_some(Uuid(options.topic_id));
     let mut overrides = None;
     if options.config.id != 0 {
-        let passed = handles::with_config(options.config, |set| set.topic_overrides())?;
-        overrides = Some(manager.config().accept(&partition.topic, &passed)?);
+        overrides = Some(handles::with_config(options.config, |set| {
+            set.topic_overrides()
+        })?);
     }
     let is_manual = options.flags & KLOG_LOG_MANUAL_HW != 0;
     // Checked before anything is made.

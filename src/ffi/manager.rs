@@ -21,7 +21,7 @@ use super::types::{
     klog_config, klog_error, klog_log, klog_manager, klog_manager_info, klog_manager_options,
     klog_status,
 };
-use crate::config::{ConfigSet, Resolved, Scope};
+use crate::config::{ConfigSet, Resolved};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::uuid::Uuid;
 use crate::io::{Clock, Deadline, ManualClock, SystemClock, UnmappedFs};
@@ -34,8 +34,11 @@ use crate::types::TimestampMs;
 
 /// Locks the log directories, then loads and recovers their logs. A directory or log that fails to load is left
 /// unchanged and listed by klog_manager_report; the others are served. With KLOG_OPEN_READ_ONLY nothing is locked or
-/// written. Another thread can watch with klog_manager_open_progress. Retention does not run here, even with
-/// klog.retention.on.roll, so the program can first pass each log's configuration to klog_log_open.
+/// written. Another thread can watch with klog_manager_open_progress. Retention does not run here, so the
+/// program can first pass each log's configuration to klog_log_open.
+///
+/// Only a stated limit deletes records. Background threads sync, retain and compact the logs, unless the manager has
+/// KLOG_OPEN_NO_BACKGROUND or a manual clock, or only reads. Warnings go to standard error, unless it has KLOG_OPEN_QUIET.
 ///
 /// Fails, and changes nothing, if no directory is usable (KLOG_ERR_LOG_DIR_NOT_FOUND, KLOG_ERR_KAFKA_STORAGE_ERROR) or
 /// if another manager or a broker has locked one (KLOG_ERR_DIR_LOCKED).
@@ -102,8 +105,8 @@ fn open(options: &klog_manager_options) -> Result<OpenManager> {
     let is_read_only = access != 0;
     let manual = options.flags & KLOG_OPEN_MANUAL_CLOCK != 0;
     let clock = manual.then(|| Arc::new(ManualClock::new(TimestampMs(options.now_ms))));
-    let has_thread = wants_background(options, &config)? && !is_read_only;
-    let prints = config.broker.is_application() && options.flags & KLOG_OPEN_QUIET == 0;
+    let has_thread = wants_background(options)? && !is_read_only;
+    let prints = options.flags & KLOG_OPEN_QUIET == 0;
     let opening = Opening::begin();
     let mut defaults = ManagerOptions::new(dirs, config);
     #[cfg(feature = "test-hooks")]
@@ -159,17 +162,14 @@ fn open(options: &klog_manager_options) -> Result<OpenManager> {
 }
 
 fn resolve(options: &klog_manager_options) -> Result<Arc<Resolved>> {
-    let mut set = match options.config.id {
+    let set = match options.config.id {
         0 => ConfigSet::broker(),
         _ => handles::with_config(options.config, |set| Ok(set.clone()))?,
     };
-    if options.flags & KLOG_OPEN_APPLICATION != 0 && set.scope() == Scope::Broker {
-        set.default_to_application()?;
-    }
     Ok(Arc::new(set.resolve()?))
 }
 
-fn wants_background(options: &klog_manager_options, config: &Resolved) -> Result<bool> {
+fn wants_background(options: &klog_manager_options) -> Result<bool> {
     let is_requested = options.background_threads > 0;
     if is_requested && options.flags & KLOG_OPEN_NO_BACKGROUND != 0 {
         return Err(Error::invalid_argument(
@@ -177,7 +177,7 @@ fn wants_background(options: &klog_manager_options, config: &Resolved) -> Result
         ));
     }
     let is_declined = options.flags & (KLOG_OPEN_NO_BACKGROUND | KLOG_OPEN_MANUAL_CLOCK) != 0;
-    Ok(is_requested || (config.broker.is_application() && !is_declined))
+    Ok(is_requested || !is_declined)
 }
 
 /// Refreshes a read-only manager with the changes that the owning process has made since the last refresh, for one log

@@ -126,6 +126,27 @@ pub unsafe extern "C" fn klog_high_watermark_raise(
     })
 }
 
+/// Ends a log's time as a replica: durably clears the mark that KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT has
+/// stored, and makes the high watermark follow the log end offset. All its records are committed from then on.
+///
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
+///
+/// # Safety
+///
+/// Each pointer that is not null must be valid for writing.
+#[unsafe(no_mangle)]
+#[must_use]
+pub unsafe extern "C" fn klog_high_watermark_release(
+    log: klog_log,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_high_watermark_release", err, |call| {
+        handles::with_log(call, log, Access::Change, |open| {
+            manager_of(open)?.release_high_watermark(&open.log)
+        })
+    })
+}
+
 /// Durably advances the log start offset to before_offset (-1: the high watermark), like DeleteRecords, and writes the
 /// result to *log_start_offset. Retention frees the space later. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE above the high
 /// watermark.

@@ -7,6 +7,7 @@ use super::checksum_line;
 use super::uuid::Uuid;
 use crate::config::{Declared, TopicKind, TopicSettings, parse_properties};
 use crate::error::{Error, ErrorKind, Result};
+use crate::types::{Offset, TimestampMs};
 
 /// The name of the file.
 pub(crate) const FILE: &str = "klog.properties";
@@ -23,6 +24,8 @@ pub(crate) struct LogProperties {
     pub(crate) log_id: Option<Uuid>,
     /// Whether its program moves its high watermark.
     pub(crate) is_replica: bool,
+    /// Present once compaction has removed a tombstone.
+    pub(crate) removed_tombstones: Option<RemovedTombstones>,
     /// Present once something was stated for the topic.
     pub(crate) topic: Option<StoredTopic>,
 }
@@ -37,11 +40,27 @@ pub(crate) struct StoredTopic {
     pub(crate) settings: TopicSettings,
 }
 
-impl StoredTopic {
-    /// Whether klog 0.7.0 has written this from `original`. It drops the lines that it does not know, but keeps the revision.
-    pub(crate) fn is_older_copy_of(&self, original: &Self) -> bool {
-        (self.id, self.revision) == (original.id, original.revision)
-            && self.settings == original.settings.for_older_release()
+/// The latest removal of tombstones from a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RemovedTombstones {
+    /// No removed tombstone had a higher offset.
+    pub(crate) last_offset: Offset,
+    /// Commits up to this time preceded the removal. It rises with each removal, whatever the clock does.
+    pub(crate) time: TimestampMs,
+}
+
+impl RemovedTombstones {
+    /// The earliest time of anything that follows the removal.
+    pub(crate) fn first_later_time(self) -> TimestampMs {
+        TimestampMs(self.time.0.saturating_add(1))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (last_offset, time) = text.split_once('@')?;
+        Some(Self {
+            last_offset: Offset(last_offset.parse().ok()?),
+            time: TimestampMs(time.parse().ok()?),
+        })
     }
 }
 
@@ -55,6 +74,9 @@ pub(crate) fn write(properties: &LogProperties) -> Vec<u8> {
     if properties.is_replica {
         lines.push("high.watermark=manual".to_owned());
     }
+    if let Some(RemovedTombstones { last_offset, time }) = properties.removed_tombstones {
+        lines.push(format!("tombstones.removed={last_offset}@{}", time.0));
+    }
     if let Some(StoredTopic {
         id,
         revision,
@@ -63,19 +85,6 @@ pub(crate) fn write(properties: &LogProperties) -> Vec<u8> {
     {
         lines.push(format!("config.id={id}"));
         lines.push(format!("config.revision={revision}"));
-        // klog 0.7.0 ignores the lines that suspend the 7 days, so `protected.age` does that for it.
-        let protects_age = settings.for_older_release().protects_age;
-        lines.push(format!("protected.age={protects_age}"));
-        lines.push(format!("protected.size={}", settings.protects_size));
-        if settings.is_application {
-            lines.push("defaults=application".to_owned());
-        }
-        if settings.suspends_default_age {
-            lines.push("default.age=suspended".to_owned());
-        }
-        if protects_age != settings.protects_age {
-            lines.push("protected.age.scope=default".to_owned());
-        }
         if let Some(Declared { kind, partitions }) = settings.declared {
             lines.push(format!("store.kind={kind}"));
             lines.push(format!("store.partitions={partitions}"));
@@ -117,7 +126,7 @@ pub(crate) fn salvage_log_id(content: &[u8]) -> Option<Uuid> {
     Uuid::parse(id).ok()
 }
 
-/// Whether a corrupt file still has a part of a replica's line. A false alarm lasts only until a program opens the log.
+/// Whether a corrupt file still has a part of a replica's line. Losing the mark would commit all its records.
 pub(crate) fn salvage_is_replica(content: &[u8]) -> bool {
     let text = String::from_utf8_lossy(content);
     text.contains("high.watermark") || text.contains("=manual\n")
@@ -155,14 +164,7 @@ pub(crate) fn parse(content: &[u8]) -> Result<LogProperties> {
         }
         None => return Err(corrupt("the version is missing")),
     }
-    let mut settings = TopicSettings {
-        protects_age: get("protected.age") != Some("false")
-            && get("protected.age.scope") != Some("default"),
-        is_application: get("defaults") == Some("application"),
-        suspends_default_age: get("default.age") == Some("suspended"),
-        protects_size: get("protected.size") != Some("false"),
-        ..TopicSettings::default()
-    };
+    let mut settings = TopicSettings::default();
     if let Some(name) = get("store.kind") {
         let kind = TopicKind::from_name(name)
             .ok_or_else(|| later(format!("unknown store.kind {name:?}")))?;
@@ -180,6 +182,13 @@ pub(crate) fn parse(content: &[u8]) -> Result<LogProperties> {
             return Err(later(format!("unknown key or value in line {}", line.line)));
         }
     }
+    // Up to 0.8.0, these flags suspended an inherited limit. With the scope `default` that was only Kafka's 7 days.
+    if get("protected.age") == Some("true") && get("protected.age.scope") != Some("default") {
+        settings.overrides.lift_age_limit();
+    }
+    if get("protected.size") == Some("true") {
+        settings.overrides.lift_size_limit();
+    }
     let topic = match (uuid("config.id")?, get("config.revision").map(str::parse)) {
         (Some(id), Some(Ok(revision))) => Some(StoredTopic {
             id,
@@ -196,6 +205,7 @@ pub(crate) fn parse(content: &[u8]) -> Result<LogProperties> {
     Ok(LogProperties {
         log_id: uuid("log.id")?,
         is_replica: get("high.watermark") == Some("manual"),
+        removed_tombstones: get("tombstones.removed").and_then(RemovedTombstones::parse),
         topic,
     })
 }

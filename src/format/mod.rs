@@ -18,6 +18,7 @@ pub(crate) mod commit_identity;
 pub mod control;
 pub mod crc;
 pub mod decoder;
+pub(crate) mod dir_limit;
 pub mod epoch_checkpoint;
 pub(crate) mod group_file;
 pub(crate) mod group_notes;

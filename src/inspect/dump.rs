@@ -220,7 +220,7 @@ fn write_log(
     print_producers(log, &mut |lines| print(lines, out))?;
     print_aborted(log, &mut |lines| print(lines, out))?;
     // The dump shows what the files hold, so a replica's high watermark does not bound this line.
-    log.release_watermark();
+    log.make_watermark_follow();
     text.push_str(&stable_line(log));
     Ok(())
 }

@@ -197,10 +197,8 @@ pub fn open_for_reading(
 /// this manager runs no retention on its own.
 pub(crate) fn load_options(dirs: Vec<PathBuf>, config: &Resolved) -> ManagerOptions {
     let mut config = config.clone();
-    config.broker.retention_on_roll = false;
     config.broker.rules.leaves_upkeep_to_owner = true;
-    config.broker.dir_max_bytes = None;
-    config.broker.uses_stored_limit = false;
+    config.broker.ignore_dir_limit();
     ManagerOptions::new(dirs, Arc::new(config))
 }
 

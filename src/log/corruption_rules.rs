@@ -61,11 +61,9 @@ impl CorruptionRules {
         custody: Custody,
         strict: StrictRecovery,
     ) -> Self {
-        // A store that is set to salvage scans the whole active segment at every normal startup. That finds the corruption which earlier
-        // startups have skipped. Only a store sets `salvages_active_segments`.
-        let salvages_active = broker.rules.salvages_active_segments
-            && broker.on_corruption == OnCorruption::Salvage
-            && matches!(custody, Custody::Quarantine);
+        // With salvage, every normal startup scans the whole active segment. That finds the corruption which earlier ones have skipped.
+        let salvages_active =
+            broker.on_corruption == OnCorruption::Salvage && matches!(custody, Custody::Quarantine);
         // The default of `klog.on.corruption` is `fail` in a store, and unset elsewhere. Any other value is a *chosen* policy, which turns
         // strict recovery off. So `strict` is `Never` exactly if a policy was chosen.
         let has_chosen_policy = matches!(strict, StrictRecovery::Never);

@@ -279,8 +279,9 @@ impl Log {
     pub fn set_config(&self, config: Arc<LogConfig>) {
         let after = Arc::clone(&config);
         let before = self.local.replace_config(config);
-        if before.flush_ms > after.flush_ms {
-            self.flusher.shorten_interval(after.flush_ms);
+        if before.flush_ms != after.flush_ms || before.has_default_flush != after.has_default_flush
+        {
+            self.flusher.change_interval(&after);
         }
         if before.cleanup_policy != after.cleanup_policy || before.rules != after.rules {
             // These settings determine the log's *demand*: how much free space it needs for its own maintenance. `lock_frozen` takes the

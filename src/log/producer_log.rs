@@ -73,6 +73,8 @@ pub(super) struct RebuildRange {
     pub(super) end: Offset,
     /// The time at which the expiration of producers is judged.
     pub(super) now: TimestampMs,
+    /// See [`LogConfig::dates_producers`].
+    pub(super) dates_producers: bool,
 }
 
 impl ProducerLog {
@@ -250,13 +252,13 @@ impl ProducerLog {
         Ok(true)
     }
 
-    /// Whether the log may omit its snapshot. Its configuration must allow that, and it must have neither producers nor snapshots. It must
+    /// Whether the log may omit its snapshot. It must not follow Kafka, and it must have neither producers nor snapshots. It must
     /// also be a single segment from offset 0, so short that a replay costs no more than reading a snapshot.
     pub(super) fn needs_no_snapshot(&self, config: &LogConfig, segments: &[Arc<Segment>]) -> bool {
         let is_short = |only: &Segment| {
             only.base_offset() == Offset::ZERO && only.size_bytes() <= REPLAYED_BYTES_MAX
         };
-        config.rules.omits_needless_snapshots
+        !config.rules.follows_kafka
             && self.producers.is_empty()
             && self.snapshots.is_empty()
             && matches!(segments, [only] if is_short(only))
@@ -536,6 +538,25 @@ impl ProducerLog {
             let holds_end = base_of_end == Some(base);
             self.replay_segment(segment, start, holds_end, range.end, &mut replay, notes)?;
             replay.merge_into(&mut self.producers);
+            self.date_replayed(segment, start, range)?;
+        }
+        Ok(())
+    }
+
+    /// Dates the producers whose batches were just replayed from offset `from` of `segment`. None has appended after the file was last
+    /// modified, so with that time none expires early.
+    pub(super) fn date_replayed(
+        &mut self,
+        segment: &Segment,
+        from: Offset,
+        range: RebuildRange,
+    ) -> Result<()> {
+        if range.dates_producers && !self.producers.is_empty() {
+            match segment.modified() {
+                // The owner of a read-only log has just deleted the segment.
+                Err(e) if e.is_not_found() => {}
+                modified => self.producers.note_replay(from, modified?.min(range.now)),
+            }
         }
         Ok(())
     }

@@ -143,7 +143,7 @@ impl SegmentList {
         range(self.as_slice(), from, to)
     }
 
-    /// Returns the first segment whose largest timestamp ([`Segment::largest_timestamp`]) is `target` or later. The timestamps are
+    /// Returns the first segment whose largest timestamp ([`Segment::max_timestamp`]) is `target` or later. The timestamps are
     /// cached, so repeated lookups rarely examine a segment again. No segment after the result is examined.
     pub fn first_reaching(&self, target: TimestampMs) -> Result<Option<&Arc<Segment>>> {
         let segments = &self.0.segments;
@@ -169,8 +169,7 @@ impl SegmentList {
                 largest = largest.max(max);
                 more.push(largest);
             }
-            // As in Kafka, a segment without timestamps uses the modification time of its file.
-            if max >= target || (!max.is_some() && segment.modified()? >= target) {
+            if max >= target {
                 found = Some(segment);
                 break;
             }

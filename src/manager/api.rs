@@ -104,7 +104,7 @@ impl Manager {
     }
 
     /// Returns the log of a partition, and creates it if necessary. If a topic id is given, an existing log must have that
-    /// id, or takes it if it has none. With `klog.retention.on.roll` the first call for a loaded log runs its retention, so
+    /// id, or takes it if it has none. Retention may run on a loaded log from the first call on, so
     /// call [`Self::set_topic_config`] before it. INVALID_TOPIC for a broker's `__cluster_metadata`. While a log
     /// directory is offline the log may be in it, so creating fails with KAFKA_STORAGE_ERROR: see [`Self::get_or_create_new_log`].
     pub fn get_or_create_log(
@@ -281,14 +281,12 @@ impl Manager {
     /// twice does nothing. A read-only manager writes nothing.
     pub fn close(&self) -> Result<()> {
         if self.context.check_open().is_ok() {
-            self.reclaim.on_roll().retain_unopened(None);
             let logs = self.logs();
             self.retain_promptly(logs.clone());
             self.compaction.compact_at_close(&logs);
-            self.unattended.check_at_close(&logs);
             for log in &logs {
                 let first_dirty = || self.first_dirty_offset(log);
-                self.unattended.check_short_run(log, first_dirty);
+                self.limit_warnings.check_short_run(log, first_dirty);
             }
             if logs.iter().any(|log| log.counts().bytes_in > 0) {
                 self.dirs.deletions().remove_inherited(&self.context);
@@ -347,8 +345,8 @@ impl Manager {
     /// Replaces all overrides of a topic, for its present and future partitions, and makes it managed.
     ///
     /// The overrides are durable when this returns. For a topic in a broker's metadata, and in a read-only manager,
-    /// they last until the close. If they omit `cleanup.policy=compact` or a longer retention, inherited limits are
-    /// suspended until the policy or the retention is stated again.
+    /// they last until the close. If they omit `cleanup.policy=compact` or a longer retention, the topic gets the limits -1, so
+    /// that it inherits none. A later replacement keeps a limit of -1 that it omits.
     pub fn set_topic_config(&self, topic: &str, overrides: &TopicOverrides) -> Result<()> {
         self.topics.set_topic_config(topic, overrides)
     }
@@ -365,6 +363,17 @@ impl Manager {
         delete: &[&str],
     ) -> Result<()> {
         self.topics.alter_topic_config(topic, None, set, delete)
+    }
+
+    /// Ends a log's time as a replica: durably clears the mark that [`CreateOptions::is_watermark_manual`] has stored, and makes the
+    /// high watermark follow the log end offset. All its records are committed from then on.
+    pub fn release_high_watermark(&self, log: &Arc<Log>) -> Result<()> {
+        if !self.serves(log) {
+            let message = format!("the log {} is not one of this manager's", log.partition());
+            return Err(self.unknown(log.partition(), message));
+        }
+        let release = || self.topics.release_replica(log);
+        self.reclaim.on_roll().retrying_if_full(None, release)
     }
 
     /// Whether passes of retention and cleaning over all logs include this one: klog created it, its topic has stored
@@ -391,9 +400,6 @@ impl Manager {
     /// log, in their order.
     pub fn retain_logs(&self, logs: &[Arc<Log>], pass: Pass) -> Result<Vec<Result<Retained>>> {
         self.context.check_open()?;
-        for log in logs {
-            self.topics.warn_about_built_in_age(log);
-        }
         self.sweep()
             .after_pass(pass, Ok(self.retention.retain_named(logs, pass)))
     }
@@ -468,7 +474,7 @@ impl Manager {
 
     /// Runs one pass over a log, whatever its dirty ratio, even if it is marked uncleanable. Returns `None` if there is nothing
     /// to clean. INVALID_CONFIG if its `cleanup.policy` has no `compact`; CLEAN_PAUSED if it is paused. If another pass runs on it, the call
-    /// waits with `klog.defaults=application`, and otherwise fails with BUSY.
+    /// waits, except that a broker's partition, or any log under `klog.defaults=kafka`, fails with BUSY.
     pub fn clean(&self, log: &Arc<Log>, options: &CleanOptions<'_>) -> Result<Option<Cleaned>> {
         let cleaned = self.compaction.clean_named(log, options, Store::Now);
         self.sweep()
@@ -659,7 +665,38 @@ impl Manager {
 
     /// Opens a cursor at the position of `group`. Reading commits nothing. If retention has deleted the position,
     /// [`Cursor::skipped`] tells how many offsets the group has lost.
+    ///
+    /// If compaction has removed a tombstone that the group has not read, one call fails with OFFSET_OUT_OF_RANGE: this one, or a read
+    /// of the cursor. The position stays, so the next call continues there.
     pub fn resume(
+        &self,
+        log: &Arc<Log>,
+        group: &str,
+        reset: OffsetReset,
+        options: CursorOptions,
+    ) -> Result<Cursor> {
+        let mut cursor = self.claim_group(log, group, reset, options)?;
+        let removed = cursor.watch_tombstones()?;
+        if let Some(removed) = removed
+            && let Some(error) = log.missed_tombstones(removed, cursor.position())
+            && let Some(committed_at) = self.groups.commit_time(log, group)?
+            && committed_at <= removed.time
+        {
+            let error = error.context(format_args!("group {group}"));
+            if self.groups.can_commit() {
+                // A commit after the removal records that the group knows of it.
+                self.commit_offset(log, group, cursor.position(), WriteDurability::PageCache)?;
+                return Err(error);
+            }
+            // Without a commit, every resume would fail. So this one succeeds, and its cursor fails once.
+            cursor.fail_next_read(error);
+        }
+        Ok(cursor)
+    }
+
+    /// As [`Self::resume`], for a caller that needs only the position and the group's lock. It leaves removed tombstones unreported.
+    #[doc(hidden)]
+    pub fn claim_group(
         &self,
         log: &Arc<Log>,
         group: &str,

@@ -22,7 +22,7 @@
 //! | `dirs` | The log directories: their locks, checkpoints and deleted partitions |
 //! | `cleaning.rs` | Which logs are being compacted, or have compaction paused. The cleaner's throttle |
 //! | `sweep.rs` | No state of the logs. It removes the deleted segments and logs that are due, for a tick or after another call |
-//! | `unattended.rs`, `on_roll.rs` | Which work the program has never run, and which warnings about limits it has had. Which logs await retention |
+//! | `limit_warnings.rs`, `on_roll.rs` | Which warnings about limits the program has had. Which logs await retention |
 //! | `topics` | Stored and effective topic configuration |
 //! | `groups` | Committed offsets, and their correction when a log's records were replaced. A consumer's locked group files |
 //! | `retention` | No state. It runs retention, delete-records and truncation, in order with the checkpoints |
@@ -43,6 +43,7 @@ mod dirs;
 mod for_store;
 mod groups;
 mod lifecycle;
+mod limit_warnings;
 mod obstacles;
 mod on_roll;
 mod opening;
@@ -56,7 +57,6 @@ mod stats;
 mod sweep;
 mod tasks;
 mod topics;
-mod unattended;
 mod write_batch;
 mod write_queue;
 
@@ -81,17 +81,18 @@ use dirs::Dirs;
 pub use dirs::MissingDir;
 pub(crate) use dirs::{
     ForeignCheckpoint, History, accept_missing_logs, check_restored, check_topic_case, count_files,
-    has_moved, missing_logs, present_logs, read_incomplete, remove_tree,
+    has_moved, missing_logs, present_logs, read_incomplete, read_stored_limit, remove_tree,
 };
 pub(crate) use for_store::needed::Standing;
 pub(crate) use for_store::notes::Noted;
 use for_store::queues::Queues;
 pub(crate) use for_store::queues::SEGMENT_OVERHEAD;
-pub(crate) use for_store::store_file::{read_store_file, read_stored_limit};
+pub(crate) use for_store::store_file::read_store_file;
 use groups::Groups;
 pub use groups::{GroupOffset, OffsetReset};
 use lifecycle::Lifecycle;
 pub use lifecycle::{Adopted, CreateOptions};
+use limit_warnings::LimitWarnings;
 use on_roll::OnRoll;
 pub use opening::{DirOpening, LogOpening, OpenProgress};
 use reclaim::Reclaim;
@@ -108,7 +109,6 @@ pub use tasks::TickResult;
 use topics::Topics;
 pub use topics::{BrokerTopic, stored_log_id};
 pub(crate) use topics::{BrokerView, StoredTopics};
-use unattended::Unattended;
 pub use write_batch::WriteBatch;
 pub(crate) use write_queue::{Queued, WriteQueue};
 
@@ -175,7 +175,7 @@ pub struct Manager {
     registry: Arc<Registry>,
     dirs: Arc<Dirs>,
     cleaning: Arc<Cleaning>,
-    unattended: Arc<Unattended>,
+    limit_warnings: Arc<LimitWarnings>,
     topics: Arc<Topics>,
     groups: Arc<Groups>,
     retention: Arc<Retention>,
@@ -190,7 +190,7 @@ struct LowerParts {
     registry: Arc<Registry>,
     dirs: Arc<Dirs>,
     cleaning: Arc<Cleaning>,
-    unattended: Arc<Unattended>,
+    limit_warnings: Arc<LimitWarnings>,
     on_roll: Arc<OnRoll>,
 }
 
@@ -244,6 +244,9 @@ impl Manager {
     /// Opens the directories and every log in them, repairs the files that a crash left and recovers unflushed records. A
     /// log or directory that cannot be opened is reported and left unchanged; the rest is served. With
     /// [`Access::ReadOnly`] only this manager sees the repairs.
+    ///
+    /// This starts no thread. **The caller must call [`Self::tick`], or start a [`Background`](crate::Background):** otherwise appends
+    /// are not synced in the background, and a quiet log is neither retained nor compacted. [`Application`](crate::Application) does so.
     pub fn open(options: ManagerOptions) -> Result<Self> {
         Self::open_with(options, Custody::Quarantine)
     }
@@ -290,17 +293,17 @@ impl Manager {
         let broker = &options.config.broker;
         let schedule = Schedule::new(broker, context.clock().monotonic());
         let cleaning = Arc::new(Cleaning::new(&context, broker));
-        let unattended = Unattended::new(&options.config, &context);
+        let limit_warnings = LimitWarnings::new(&options.config, &context);
         let dirs = Arc::new(dirs);
         let sweep = Sweep::new(&options.config, &context, &registry, &dirs);
-        let retains = broker.retention_on_roll;
+        let is_owners = options.config.is_owners();
         let lower = LowerParts {
-            on_roll: OnRoll::new(retains, &unattended, &sweep, &cleaning, &context),
+            on_roll: OnRoll::new(is_owners, &limit_warnings, &sweep, &cleaning, &context),
             context,
             registry,
             dirs,
             cleaning,
-            unattended,
+            limit_warnings,
         };
         let topics = Arc::new(Topics::new(&lower, &options, stored));
         let groups = Arc::new(Groups::new(&lower, &topics));
@@ -317,7 +320,7 @@ impl Manager {
             registry: lower.registry,
             dirs: lower.dirs,
             cleaning: lower.cleaning,
-            unattended: lower.unattended,
+            limit_warnings: lower.limit_warnings,
             topics,
             groups,
             retention,

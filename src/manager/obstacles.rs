@@ -1,6 +1,6 @@
 //! Finds out why a log exceeds a stated limit, for a warning that names the cause and the setting.
 //!
-//! A limit counts as exceeded only beyond the bound of `klog.defaults=application`: a quarter, and 1 MiB or a minute. The checks use
+//! A limit counts as exceeded only beyond the bound that klog promises: a quarter, and 1 MiB or a minute. The checks use
 //! what is in memory, because a warning must not cost I/O or hide its failure.
 
 use crate::config::{LogConfig, OnFull};
@@ -24,6 +24,7 @@ pub(super) enum Cause {
     FutureTimestamp,
     QuietLog,
     ShortRuns,
+    Expired,
 }
 
 pub(super) struct Obstacle {
@@ -62,7 +63,7 @@ pub(super) fn size_excess(log: &Log, config: &LogConfig) -> Option<String> {
 }
 
 /// Describes the excess if a segment whose largest timestamp is `time` is beyond the bound of the log's `retention.ms`.
-pub(super) fn age_excess(log: &Log, config: &LogConfig, time: TimestampMs) -> Option<String> {
+fn age_excess(log: &Log, config: &LogConfig, time: TimestampMs) -> Option<String> {
     let limit = config.stated_retention_ms()?;
     let age_ms = log.now().0.saturating_sub(time.0);
     (age_ms > limit.saturating_add(slack_ms(limit))).then(|| {
@@ -78,7 +79,7 @@ fn of_size(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     let problem = size_excess(log, config)?;
     let refuses = config.on_full == Some(OnFull::Refuse);
     let holders = Holders {
-        transactions: config.rules.keeps_open_transactions,
+        transactions: !config.rules.follows_kafka,
         groups: refuses || config.rules.keeps_unconsumed,
     };
     if let Some(mut obstacle) = holders.of(log, end_of_oldest_segment(log), &problem) {
@@ -139,14 +140,14 @@ fn of_oldest_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     }
     let problem = age_excess(log, config, time)?;
     let holders = Holders {
-        transactions: config.rules.keeps_open_transactions,
+        transactions: !config.rules.follows_kafka,
         groups: true,
     };
     holders.of(log, end_of_oldest_segment(log), &problem)
 }
 
 /// The first records of a segment stay until its last one has expired, and are not compacted before it has rolled.
-pub(super) fn of_active_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
+fn of_active_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     let last = log.segments().last()?.cached_max_timestamp()?;
     let lag_ms = config.max_compaction_lag_ms;
     let quiet_ms = log.now().0.saturating_sub(last.0);
@@ -155,7 +156,8 @@ pub(super) fn of_active_segment(log: &Log, config: &LogConfig) -> Option<Obstacl
         && quiet_ms > lag_ms.saturating_add(slack_ms(lag_ms))
     {
         let problem = format!("records are not compacted within max.compaction.lag.ms={lag_ms}");
-        let reason = "the active segment rolls only at an append; set klog.defaults=application, or roll the log";
+        let reason =
+            "the active segment rolls only at an append; roll the log, or omit klog.defaults=kafka";
         return Some(Obstacle::new(Cause::QuietLog, &problem, reason));
     }
     let has_lag = config.cleanup_policy.compact && lag_ms < i64::MAX;

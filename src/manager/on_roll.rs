@@ -1,14 +1,12 @@
 //! Retention without a thread or a tick, and the retries of writes that lack space.
 //!
-//! A log is loaded with its stored configuration, which the program may replace when it opens the log. Retention therefore waits for that.
+//! Under the rule `retains_on_roll`, retention runs before a log's first append, after each roll, and at the close.
 //!
-//! | | Retention runs | A log that the program does not open follows |
-//! |---|---|---|
-//! | `klog.retention.on.roll` | When the log is opened, and after each roll | At the first roll, tick, full disk or close |
-//! | The log's rule `retains_on_roll` | Before its first append, after each roll, and at the close | At the first periodic pass |
+//! A log is loaded with its stored configuration, which the program may replace when it opens the log. Retention therefore waits for
+//! that, or else for the first periodic pass.
 //!
-//! A deletion waits for the sync of the rolled segment. So under the log's rule, the appending thread leaves it to the background thread,
-//! for as long as the log stays within its bound.
+//! A deletion waits for the sync of the rolled segment. So the appending thread leaves it to the background thread, for as long as the
+//! log stays within its bound.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -16,14 +14,14 @@ use super::Task;
 use super::cleaning::{Cleaning, Work};
 use super::context::Context;
 use super::dirs::remove_oldest;
+use super::limit_warnings::LimitWarnings;
 use super::sweep::Sweep;
-use super::unattended::Unattended;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::Rank;
 use crate::io::sync::Mutex;
 use crate::log::{Event, EventKind, Log, LogListener, Need};
-use crate::sorted::{SortedMap, SortedSet};
+use crate::sorted::SortedSet;
 use crate::types::{TimestampMs, TopicPartition};
 
 /// The part that frees space. It is above this one, and its caller holds no lock.
@@ -38,13 +36,14 @@ pub(super) trait FreeSpace: Send + Sync {
 /// What a manager does when its logs are opened and rolled.
 #[derive(Debug)]
 pub(super) struct OnRoll {
-    retains: bool,
-    /// The loaded logs that have not had their first turn.
-    unopened: Mutex<SortedMap<TopicPartition, Weak<Log>>>,
+    /// Whether the manager runs retention without being asked to. A command does not.
+    is_owners: bool,
+    /// The loaded logs whose configuration the program may be about to replace.
+    unopened: Mutex<SortedSet<TopicPartition>>,
     /// The logs whose retention is left to the background thread.
     requested: Mutex<SortedSet<TopicPartition>>,
     reclaim: OnceLock<Weak<dyn FreeSpace>>,
-    unattended: Arc<Unattended>,
+    limit_warnings: Arc<LimitWarnings>,
     sweep: Arc<Sweep>,
     cleaning: Arc<Cleaning>,
     context: Arc<Context>,
@@ -52,18 +51,18 @@ pub(super) struct OnRoll {
 
 impl OnRoll {
     pub(super) fn new(
-        retains: bool,
-        unattended: &Arc<Unattended>,
+        is_owners: bool,
+        limit_warnings: &Arc<LimitWarnings>,
         sweep: &Arc<Sweep>,
         cleaning: &Arc<Cleaning>,
         context: &Arc<Context>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            retains,
+            is_owners,
             unopened: Mutex::default(),
             requested: Mutex::default(),
             reclaim: OnceLock::new(),
-            unattended: Arc::clone(unattended),
+            limit_warnings: Arc::clone(limit_warnings),
             sweep: Arc::clone(sweep),
             cleaning: Arc::clone(cleaning),
             context: Arc::clone(context),
@@ -74,7 +73,7 @@ impl OnRoll {
         self.reclaim.get_or_init(|| reclaim);
     }
 
-    /// Connects a log. One that was `is_loaded` from disk waits for its first turn.
+    /// Connects a log. One that was `is_loaded` from disk waits until the program opens it.
     pub(super) fn admit(self: &Arc<Self>, log: &Arc<Log>, is_loaded: bool) {
         // The offsets log compacts itself, and its appends hold the lock that retention needs for `klog.retention.groups`.
         if &*log.partition().topic == OFFSETS_TOPIC {
@@ -82,8 +81,7 @@ impl OnRoll {
         }
         log.link_listener(self.clone());
         if is_loaded {
-            let mut unopened = self.unopened.lock();
-            unopened.insert(log.partition().clone(), Arc::downgrade(log));
+            self.unopened.lock().insert(log.partition().clone());
         }
     }
 
@@ -100,41 +98,17 @@ impl OnRoll {
 
     /// Whether the program may still open the log with another configuration.
     pub(super) fn is_unopened(&self, log: &Log) -> bool {
-        self.unopened.lock().contains_key(log.partition())
+        self.unopened.lock().contains(log.partition())
     }
 
     /// The program has opened the log, and its configuration is applied.
     pub(super) fn opened(&self, log: &Log) {
-        let was_unopened = self.unopened.lock().remove(log.partition()).is_some();
-        if was_unopened {
-            self.retain(log);
-        }
+        self.unopened.lock().remove(log.partition());
     }
 
-    /// Gives the unopened logs their turn, except those of the topic `spared`. Returns whether retention ran on any.
-    pub(super) fn retain_unopened(&self, spared: Option<&str>) -> bool {
-        self.retain_unopened_if(|log| {
-            let waits_for_pass = !self.retains && log.config().rules.has_prompt_upkeep;
-            !waits_for_pass && Some(&*log.partition().topic) != spared
-        })
-    }
-
-    /// Gives all unopened logs their turn, before a periodic pass.
+    /// Stops waiting for the program to open its logs, before a periodic pass.
     pub(super) fn stop_waiting(&self) {
-        self.retain_unopened_if(|_| true);
-    }
-
-    fn retain_unopened_if(&self, is_due: impl Fn(&Log) -> bool) -> bool {
-        let mut logs: Vec<_> = {
-            let mut unopened = self.unopened.lock();
-            unopened.retain(|_, log| log.strong_count() > 0);
-            unopened.values().filter_map(Weak::upgrade).collect()
-        };
-        logs.retain(|log| is_due(log) && self.unopened.lock().remove(log.partition()).is_some());
-        for log in &logs {
-            self.retain(log);
-        }
-        self.retains && !logs.is_empty()
+        self.unopened.lock().clear();
     }
 
     /// Returns the logs whose retention was left to the background thread.
@@ -145,15 +119,18 @@ impl OnRoll {
     /// Whether the log's own rule asks for retention now.
     pub(super) fn follows_rule_of(&self, log: &Log) -> bool {
         let config = log.config();
-        config.rules.retains_on_roll
-            && config.deletion.is_managed
-            && config.cleanup_policy.delete
-            && (config.retention_bytes.is_some() || config.retention_ms.is_some())
+        let has_limit = config.cleanup_policy.delete
+            && (config.retention_bytes.is_some() || config.retention_ms.is_some());
+        let segments = log.segments();
+        let has_deleted_segment = segments.from_floor(log.start_offset()).len() < segments.len();
+        self.is_owners
+            && config.retains_on_roll()
+            && (has_limit || has_deleted_segment)
             && !self.is_unopened(log)
     }
 
     /// Applies the rule `retains_on_roll`. A failure is an event.
-    fn keep_limits(&self, log: &Log) {
+    pub(super) fn keep_limits(&self, log: &Log) {
         if !self.follows_rule_of(log) {
             return;
         }
@@ -189,11 +166,11 @@ impl OnRoll {
     /// Runs the retention of a log that cannot take another segment within its bound, even if that aborts a cleaner pass.
     fn remove_excess(&self, log: &Log) -> Result<()> {
         if log.expired_under(&log.config().in_background())?.segments == 0 {
-            self.unattended.check_limits(log);
+            self.limit_warnings.check_limits(log);
             return Ok(());
         }
         let Some(work) = self.cleaning.begin_urgently(log.partition()) else {
-            self.unattended.check_paused(log);
+            self.limit_warnings.check_paused(log);
             return Ok(());
         };
         self.remove_expired(log, &work)
@@ -203,7 +180,7 @@ impl OnRoll {
         if remove_expired(log, work)? {
             self.cleaning.segments_deleted(log.partition());
         }
-        self.unattended.check_limits(log);
+        self.limit_warnings.check_limits(log);
         Ok(())
     }
 
@@ -224,17 +201,6 @@ impl OnRoll {
                 )?,
                 outcome => return outcome,
             };
-        }
-    }
-
-    /// Applies retention to a managed log if the key is set. A failure is an event.
-    pub(super) fn retain(&self, log: &Log) {
-        if self.retains
-            && log.config().deletion.is_managed
-            && let Some(work) = self.cleaning.begin_if_free(log.partition())
-            && let Err(error) = self.remove_expired(log, &work)
-        {
-            self.report_failure(log, &error);
         }
     }
 
@@ -263,18 +229,13 @@ impl LogListener for OnRoll {
     }
 
     fn rolled(&self, log: &Log) {
-        self.retain(log);
         self.keep_limits(log);
         self.limit_snapshots(log);
         let config = log.config();
         if config.rules.has_prompt_upkeep && config.cleanup_policy.compact {
             self.cleaning.request_turn();
         }
-        if self.retains {
-            self.retain_unopened(None);
-        }
         self.sweep.after_roll();
-        self.unattended.check_rolled(log);
     }
 
     fn free_space(&self, error: Error, need: Need<'_>) -> Result<Rank> {
@@ -285,13 +246,12 @@ impl LogListener for OnRoll {
             .filter(|_| error.lacks_space())
         {
             None => Err(error),
-            Some(_) if self.retain_unopened(need.spared) => Ok(need.request.rank),
             Some(reclaim) => reclaim.free_space(error, need),
         }
     }
 
-    fn flush_is_pending(&self) {
-        self.unattended.check_flush();
+    fn appended_expired(&self, log: &Log, newest: TimestampMs, limit_ms: i64) {
+        self.limit_warnings.report_expired(log, newest, limit_ms);
     }
 }
 

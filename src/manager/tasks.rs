@@ -21,7 +21,7 @@ const DELETE_FILES_IDLE_MS: i64 = 1000;
 /// per period on average.
 const LOGS_PER_PERIOD: usize = 128;
 
-/// The period of retention for logs with the rule `has_prompt_upkeep`, unless `log.retention.check.interval.ms` is stated.
+/// The period of retention, unless `log.retention.check.interval.ms` or `klog.defaults=kafka` is stated.
 const PROMPT_RETENTION_MS: i64 = 15_000;
 
 /// What a tick did.
@@ -38,37 +38,17 @@ impl Manager {
     /// first failure after running all. A read-only manager only expires producers.
     pub fn tick(&self) -> Result<TickResult> {
         self.context.check_open()?;
-        self.reclaim.on_roll().retain_unopened(None);
-        self.run_due()
-    }
-
-    /// Records that a thread calls [`Self::run_due`] from now on. Returns the signal that wakes it early. `wake_cleaners` is rung when
-    /// a log needs the cleaner.
-    pub(crate) fn start_background(&self, wake_cleaners: &Arc<Bell>) -> Arc<Bell> {
-        self.unattended.note_all();
-        self.cleaning.link_threads(wake_cleaners);
-        Arc::clone(self.context.syncs().wake())
-    }
-
-    /// A tick of the background thread. That starts before the program can open any log, so the logs that are still
-    /// unopened wait for the first retention task.
-    pub(crate) fn run_due(&self) -> Result<TickResult> {
-        self.context.check_open()?;
         if self.access() == Access::ReadOnly {
             self.lifecycle.expire_read_only_producers();
             return Ok(TickResult::default());
         }
         let now = self.clock().monotonic();
-        self.unattended.note_all();
         let mut done = TickResult::default();
         let flushes = self.context.syncs();
-        let due = flushes.take_due(now);
-        done.tasks
-            .extend((!due.is_empty()).then_some(Task::Flusher));
-        let logs = due.iter().filter_map(|partition| self.log(partition).ok());
-        let mut first = Log::flush_each(&logs.collect::<Vec<_>>(), Log::flush_scheduled)
-            .and(self.sync_deferred_rolls())
-            .inspect_err(|e| self.context.emit_task_failed(Task::Flusher, e));
+        if flushes.first_due().is_some_and(|due| due <= now) {
+            done.tasks.push(Task::Flusher);
+        }
+        let mut first = self.sync_due();
         let requested = self.reclaim.on_roll().take_requests();
         let requested = requested
             .iter()
@@ -85,6 +65,23 @@ impl Manager {
         let next_due = self.next_due().map(|due| due.min(flushes.horizon(now)));
         done.next_due = next_due.map(|due| wall_time(&**self.clock(), due));
         first.map(|()| done)
+    }
+
+    /// The part of a tick that syncs: the logs whose flush is due, and rolled segments. A failure is also an event.
+    #[doc(hidden)]
+    pub fn sync_due(&self) -> Result<()> {
+        let due = self.context.syncs().take_due(self.clock().monotonic());
+        let logs = due.iter().filter_map(|partition| self.log(partition).ok());
+        Log::flush_each(&logs.collect::<Vec<_>>(), Log::flush_scheduled)
+            .and(self.sync_deferred_rolls())
+            .inspect_err(|e| self.context.emit_task_failed(Task::Flusher, e))
+    }
+
+    /// Records that a thread calls [`Self::tick`] from now on. Returns the signal that wakes it early. `wake_cleaners` is rung when
+    /// a log needs the cleaner.
+    pub(crate) fn start_background(&self, wake_cleaners: &Arc<Bell>) -> Arc<Bell> {
+        self.cleaning.link_threads(wake_cleaners);
+        Arc::clone(self.context.syncs().wake())
     }
 
     /// Has the background thread write the checkpoints now, so that a recovery reads less. That follows many writes, so
@@ -108,15 +105,10 @@ impl Manager {
         }
     }
 
-    /// Whether retention runs every [`PROMPT_RETENTION_MS`]. The setting of this run counts too, because it may create a log at any time.
+    /// Whether retention runs every [`PROMPT_RETENTION_MS`]. A store has a period of its own.
     fn has_prompt_retention(&self) -> bool {
         let broker = &self.config().broker;
-        let is_prompt = |log: &Arc<Log>| {
-            let config = log.config();
-            config.rules.has_prompt_upkeep && config.deletion.is_managed
-        };
-        !broker.has_retention_check_interval
-            && (broker.is_application() || self.logs().iter().any(is_prompt))
+        !broker.has_retention_check_interval && !broker.follows_kafka
     }
 
     pub(super) fn sweep(&self) -> &Sweep {
@@ -124,7 +116,7 @@ impl Manager {
     }
 
     fn next_due(&self) -> Option<TimestampMs> {
-        let flush = self.context.syncs().first_flush().map(|(due, _)| due);
+        let flush = self.context.syncs().first_due();
         flush.into_iter().chain(self.schedule.next_due()).min()
     }
 

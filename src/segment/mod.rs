@@ -40,7 +40,7 @@ mod zero_fill;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 
@@ -95,8 +95,6 @@ pub struct Segment {
     /// The wall-clock time at which this object was created or the segment was emptied. Time-based rolling counts from it if the
     /// records have no timestamps (tests/spec/log.md 2.1).
     created: AtomicI64,
-    /// Whether retention is about to delete the segment.
-    is_expired: AtomicBool,
     /// The largest timestamp so far, with its offset. It is read from the time index on first use.
     max_timestamp: Mutex<Option<MaxTimestamp>>,
     indexes: ArcSwap<Indexes>,
@@ -123,14 +121,6 @@ impl Segment {
     #[must_use]
     pub fn created(&self) -> TimestampMs {
         TimestampMs(self.created.load(Ordering::SeqCst))
-    }
-
-    pub(crate) fn is_expired(&self) -> bool {
-        self.is_expired.load(Ordering::SeqCst)
-    }
-
-    pub(crate) fn mark_expired(&self) {
-        self.is_expired.store(true, Ordering::SeqCst);
     }
 
     /// Returns the settings that the segment was opened with.

@@ -8,7 +8,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64};
+use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64};
 
 use arc_swap::ArcSwap;
 use once_cell::sync::OnceCell;
@@ -148,7 +148,6 @@ impl Segment {
             created: AtomicI64::new(created.0),
             max_timestamp: Mutex::new(None),
             indexes: ArcSwap::from_pointee(Indexes::Closed(OnceCell::new())),
-            is_expired: AtomicBool::new(false),
             may_rewrite_indexes: Mutex::new(true),
             aborted: Mutex::new(None),
         }

@@ -8,7 +8,7 @@
 //! A crash therefore leaves either the whole segment or the truncated one. See docs/reference/c-abi.md.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 
@@ -86,7 +86,6 @@ impl Segment {
             created: AtomicI64::new(self.created.load(Ordering::SeqCst)),
             max_timestamp: Mutex::new(*self.max_timestamp.lock()),
             indexes: ArcSwap::new(self.indexes()),
-            is_expired: AtomicBool::new(false),
             may_rewrite_indexes: Mutex::new(true),
             aborted: Mutex::new(self.aborted.lock().clone()),
         }))

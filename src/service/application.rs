@@ -1,4 +1,4 @@
-//! A manager with `klog.defaults=application` for Rust programs, and the printing of warnings that this setting implies.
+//! A manager with its background threads for Rust programs, and the printing of warnings.
 
 use std::ops::Deref;
 use std::path::PathBuf;
@@ -11,11 +11,11 @@ use crate::io::print_if_ready;
 use crate::log::{Event, EventKind, EventListener};
 use crate::manager::{Access, Manager, ManagerOptions, MissingDir};
 
-/// A [`Manager`] with `klog.defaults=application`: its logs keep to the limits that are stated, and delete nothing else. It runs the
-/// background work in its own threads, and prints warnings to standard error.
+/// A [`Manager`] that syncs, retains and compacts its logs in its own threads, and prints warnings to standard error. Its logs keep to
+/// the limits that are stated, and delete nothing else.
 ///
-/// For other options, set that key for [`Manager::open`], which starts no thread and prints nothing. Then add a [`Background`] and an
-/// [`EventStream`](super::EventStream) as needed.
+/// For other options use [`Manager::open`], which starts no thread and prints nothing. Then add a [`Background`] and an
+/// [`EventStream`](super::EventStream).
 ///
 /// ```
 /// use klog::{Application, ConfigSet, CreateOptions, TopicPartition};
@@ -39,8 +39,6 @@ pub struct Application {
 impl Application {
     /// Opens one log directory, and creates it if necessary. `config` is a set of broker keys. See [`Manager::open`].
     pub fn open(dir: impl Into<PathBuf>, config: &ConfigSet) -> Result<Self> {
-        let mut config = config.clone();
-        config.default_to_application()?;
         let mut options = ManagerOptions::new(vec![dir.into()], Arc::new(config.resolve()?));
         options.missing_dir = MissingDir::Create;
         let manager = Arc::new(Manager::open(options)?);

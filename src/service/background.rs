@@ -101,12 +101,9 @@ impl Shared {
             return Ok(());
         }
         let mut cleaners = self.cleaners.lock();
-        // The thread of the tasks checks again within a second.
+        // Many programs have no compacted log, and need no cleaner. The thread of the tasks checks again within a second.
         let is_compacted = |log: &Arc<Log>| log.config().cleanup_policy.compact;
-        if cleaners.is_empty()
-            && manager.config().broker.rules.starts_cleaners_on_demand
-            && !manager.logs().iter().any(is_compacted)
-        {
+        if cleaners.is_empty() && !manager.logs().iter().any(is_compacted) {
             return Ok(());
         }
         // Those with the highest numbers end first.
@@ -201,7 +198,7 @@ fn run(manager: &Weak<Manager>, shared: &Arc<Shared>) {
             if let Err(e) = shared.adjust_cleaners(&manager) {
                 shared.fail(e);
             }
-            let Ok(ticked) = catch_unwind(AssertUnwindSafe(|| manager.run_due())) else {
+            let Ok(ticked) = catch_unwind(AssertUnwindSafe(|| manager.tick())) else {
                 return shared.note_panic();
             };
             match ticked {

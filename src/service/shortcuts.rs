@@ -11,7 +11,7 @@ use crate::manager::{Manager, ManagerOptions, MissingDir};
 use crate::types::Offset;
 
 impl Manager {
-    /// Opens one log directory with the default configuration, creating it if necessary. See [`Self::open`].
+    /// Opens one log directory with the default configuration, creating it if necessary. As after [`Self::open`], the caller must tick.
     pub fn open_dir(dir: impl Into<PathBuf>) -> Result<Self> {
         let config = Arc::new(ConfigSet::broker().resolve()?);
         let mut options = ManagerOptions::new(vec![dir.into()], config);

@@ -48,7 +48,7 @@ pub struct Producer {
     pub epoch: i16,
     /// Epoch of the coordinator of its last marker, -1 for none.
     pub coordinator_epoch: i32,
-    /// Time of its last batch or marker.
+    /// When it last appended. In a log that follows Kafka, and during a transaction, this is the timestamp of its last batch or marker.
     pub last_timestamp: TimestampMs,
     /// First offset of its open transaction.
     pub txn_first_offset: Option<Offset>,

@@ -128,6 +128,27 @@ impl Producers {
         before - self.len()
     }
 
+    /// Records that a producer has appended at `now`, so that it expires by that time and not by its records' timestamps. One with an
+    /// open transaction does not expire, and keeps the timestamp.
+    pub(crate) fn note_append(&mut self, producer_id: ProducerId, now: TimestampMs) {
+        if let Some(producer) = self.by_id.get_mut(&producer_id)
+            && producer.txn_first_offset.is_none()
+        {
+            producer.last_timestamp = now;
+        }
+    }
+
+    /// As [`Self::note_append`], after a replay of the batches from offset `from` on. Their times are unknown, but none is after `latest`.
+    pub(crate) fn note_replay(&mut self, from: Offset, latest: TimestampMs) {
+        for producer in self.by_id.values_mut() {
+            let last_batch = producer.batches.back();
+            let is_replayed = last_batch.is_some_and(|batch| batch.last_offset >= from);
+            if is_replayed && producer.txn_first_offset.is_none() {
+                producer.last_timestamp = producer.last_timestamp.max(latest);
+            }
+        }
+    }
+
     /// Begins a change of one producer.
     #[must_use]
     pub fn stage(&self, producer_id: ProducerId) -> StagedProducer {

@@ -216,6 +216,12 @@ pub(crate) const TARGETS: &[Target] = &[
         mutations: 200,
     },
     Target {
+        name: "dir_limit",
+        body: own_files::dir_limit,
+        seeds: own_files::limit_seeds,
+        mutations: 200,
+    },
+    Target {
         name: "journal",
         body: journal::body,
         seeds: journal::seeds,

@@ -1,4 +1,4 @@
-//! The files that klog adds to a log directory: `klog.properties`, `klog.writers`, `klog.incomplete`, `klog.outdated`, the roll
+//! The files that klog adds to a log directory: `klog.properties`, `klog.writers`, `klog.incomplete`, `klog.outdated`, `klog.limit`, the roll
 //! marker, the manifest, `klog.inventory` and the note of a move.
 //!
 //! A checksum would reject nearly every mutation, so the first byte of an input can ask for a correct one to be appended.
@@ -28,6 +28,7 @@ const PROPERTIES: &[u8] = include_bytes!("../data/klog-v1.properties");
 const WRITERS: &[u8] = include_bytes!("../data/klog-v1.writers");
 const INCOMPLETE: &[u8] = include_bytes!("../data/klog-v1.incomplete");
 const OUTDATED: &[u8] = include_bytes!("../data/klog-v1.outdated");
+const LIMIT: &[u8] = include_bytes!("../data/klog-v1.limit");
 const ROLL_MARKER: &[u8] = include_bytes!("../data/roll-marker-v1");
 
 fn content_of(flags: u8, rest: &[u8]) -> Vec<u8> {
@@ -75,16 +76,19 @@ pub(super) fn log_properties(data: &[u8]) {
                 is_later || error.kind() == ErrorKind::CorruptState,
                 "{error:?}"
             );
-            assert_eq!(overrides(&log), [], "an unusable file sets no key");
-            let is_torn = flags & PROVISIONAL != 0 && !is_later;
-            let why = if is_torn {
-                Suspension::Protected
-            } else {
-                Suspension::Unreadable
-            };
+            let keys: Vec<_> = overrides(&log).iter().map(ToString::to_string).collect();
             assert_eq!(
-                log.config().entry("retention.ms").unwrap().suspended,
-                Some(why)
+                keys,
+                [
+                    "retention.bytes=-1 DYNAMIC_TOPIC_CONFIG",
+                    "retention.ms=-1 DYNAMIC_TOPIC_CONFIG"
+                ],
+                "an unusable file only keeps the topic from inheriting limits"
+            );
+            let is_torn = flags & PROVISIONAL != 0 && !is_later;
+            assert_eq!(
+                log.config().entry("cleanup.policy").unwrap().suspended,
+                (!is_torn).then_some(Suspension::Unreadable)
             );
             manager.close().unwrap();
             if flags & PROVISIONAL == 0 {
@@ -96,7 +100,13 @@ pub(super) fn log_properties(data: &[u8]) {
     let lines = parse_properties(unsealed(&content).expect("the checksum matches")).unwrap();
     for entry in overrides(&log) {
         let key = format!("override.{}", entry.key);
-        assert!(lines.iter().any(|line| line.key == key), "{entry}");
+        let flag = match entry.key {
+            "retention.ms" if entry.value == "-1" => "protected.age",
+            "retention.bytes" if entry.value == "-1" => "protected.size",
+            _ => &key,
+        };
+        let is_source = |name: &str| name == key || name == flag;
+        assert!(lines.iter().any(|line| is_source(&line.key)), "{entry}");
     }
     // No later revision exists, and counting cannot reach this one.
     let is_last = |text: &str| text.parse() == Ok(u64::MAX);
@@ -119,11 +129,11 @@ pub(super) fn log_properties(data: &[u8]) {
         assert_eq!(overrides(&log), before, "a rejected change has no effect");
         return;
     }
-    // Whether a limit is applied depends on the run, except for the stored protection.
+    // Whether a limit is applied depends on the run.
     let stored = |log: &Log| {
         let mut entries = log.config().entries();
         for entry in &mut entries {
-            entry.suspended = entry.suspended.filter(|why| *why == Suspension::Protected);
+            entry.suspended = None;
         }
         entries
     };
@@ -292,6 +302,40 @@ pub(super) fn outdated_seeds() -> Vec<Vec<u8>> {
     vec![
         [&[0], OUTDATED].concat(),
         [&[SEAL], first.as_bytes()].concat(),
+    ]
+}
+
+/// Input: flags, the file. The log keeps its records, and the directory has a limit only if an intact file states one.
+pub(super) fn dir_limit(data: &[u8]) {
+    let mut choices = Choices(data);
+    let flags = choices.u8();
+    let content = content_of(flags, choices.0);
+    let disk = SimFs::new();
+    put_segment(&disk, LOG_DIR, 0);
+    let path = format!("{DIR}/klog.limit");
+    put(&disk, &path, &content);
+    let stored = unsealed(&content).and_then(|body| {
+        let number = str::from_utf8(body)
+            .ok()?
+            .strip_prefix(head(LIMIT, "max.bytes="))?;
+        number.strip_suffix('\n')?.parse::<u64>().ok()
+    });
+    let manager = open(&disk);
+    assert_eq!(log_of(&manager).end_offset(), Offset(RECORDS));
+    let limit = stored.filter(|bytes| (1 << 20..=i64::MAX as u64).contains(bytes));
+    assert_eq!(manager.config().broker.dir_max_bytes, limit);
+    manager.close().unwrap();
+    assert_eq!(get(&disk, &path), Some(content), "the file is kept");
+}
+
+pub(super) fn limit_seeds() -> Vec<Vec<u8>> {
+    let sealed = |bytes: u64| format!("\x01{}{bytes}\n", head(LIMIT, "max.bytes=")).into_bytes();
+    vec![
+        [&[0], LIMIT].concat(),
+        sealed(0),
+        sealed(1 << 20),
+        sealed(i64::MAX as u64),
+        sealed(u64::MAX),
     ]
 }
 

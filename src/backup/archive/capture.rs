@@ -15,7 +15,7 @@ use crate::format::names::{
     CLUSTER_METADATA_TOPIC, REMOTE_INDEX_CACHE, SegmentFile, SegmentFileKind,
 };
 use crate::format::store_file::StoreFile;
-use crate::format::{incomplete, meta_properties, store_file};
+use crate::format::{dir_limit, incomplete, meta_properties, store_file};
 use crate::inspect::verify::kraft::{BOOTSTRAP, check_snapshot};
 use crate::inspect::view::{holders, partitions};
 use crate::inspect::{Selection, ensure_is_dir};
@@ -169,6 +169,7 @@ impl Capture {
             BOOTSTRAP,
             USED_FILE,
             store_file::FILE,
+            dir_limit::FILE,
         ] {
             let Some(content) = read_file(fs, &path.join(name))? else {
                 continue;
@@ -176,6 +177,7 @@ impl Capture {
             let checked = match name {
                 meta_properties::FILE => meta_properties::parse(&content).map(drop),
                 store_file::FILE => StoreFile::parse(&content).map(drop),
+                dir_limit::FILE => dir_limit::parse(&content).map(drop),
                 BOOTSTRAP => check_snapshot(fs, &path.join(name)),
                 _ => Ok(()),
             };

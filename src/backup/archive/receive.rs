@@ -14,14 +14,14 @@ use crate::format::crc::crc32c_append;
 use crate::format::inventory::{self, Inventory, Item};
 use crate::format::journal::USED_FILE;
 use crate::format::names::{MAX_NAME_BYTES, REMOTE_INDEX_CACHE, parse_topic_partition};
-use crate::format::{incomplete, meta_properties, store_file};
+use crate::format::{dir_limit, incomplete, meta_properties, store_file};
 use crate::inspect::verify::kraft::BOOTSTRAP;
 use crate::io::{EntryKind, File};
 use crate::sorted::SortedMap;
 use crate::types::{TopicPartition, to_usize};
 
 /// The files that an archive may have directly in a log directory.
-const DIR_FILES: [&str; 9] = [
+const DIR_FILES: [&str; 10] = [
     RECOVERY_POINT_FILE,
     LOG_START_FILE,
     CLEANER_FILE,
@@ -30,6 +30,7 @@ const DIR_FILES: [&str; 9] = [
     BOOTSTRAP,
     USED_FILE,
     store_file::FILE,
+    dir_limit::FILE,
     incomplete::FILE,
 ];
 

@@ -139,10 +139,8 @@ pub(crate) fn files() -> Arc<dyn FileSystem> {
     Arc::new(UnmappedFs::new(Arc::new(RealFs)))
 }
 
-/// How the comma-separated directories in `dir` are opened. The manager runs no retention on its own, because that would
-/// reach logs which the command was not asked to change.
-pub(crate) fn manager_options(dir: &Path, mut config: Arc<Resolved>) -> ManagerOptions {
-    Arc::make_mut(&mut config).broker.retention_on_roll = false;
+/// How the comma-separated directories in `dir` are opened.
+pub(crate) fn manager_options(dir: &Path, config: Arc<Resolved>) -> ManagerOptions {
     ManagerOptions {
         fs: files(),
         ..ManagerOptions::new(crate::select::split(dir), config)

@@ -209,7 +209,7 @@ pub(crate) fn metrics(dir: &Path) -> Result<(String, ExitCode)> {
 
 /// The stored size limit. One that cannot be read does not apply.
 pub(crate) fn limit(dirs: &[PathBuf]) -> Option<u64> {
-    let stored = admin::stored_limit(&RealFs, dir_of(dirs)?);
+    let stored = admin::stored_limit(&RealFs, dirs.first()?);
     stored
         .inspect_err(|e| eprintln!("klog: warning: {e}"))
         .ok()?

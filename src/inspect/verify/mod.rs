@@ -357,7 +357,7 @@ impl<'a> Run<'a> {
                 .any(|entry| entry.name == crate::format::store_file::FILE);
         let mut listed = small_files::checkpoints(fs, dir, report)?;
         small_files::meta(fs, dir, has_metadata, report)?;
-        small_files::store(fs, dir, report)?;
+        small_files::limits(fs, dir, report)?;
         if !self.dirs[index].is_live()? {
             small_files::journal(fs, dir, report);
         }

@@ -13,7 +13,7 @@ use crate::format::checkpoint::{
 };
 use crate::format::epoch_checkpoint::{self, EpochEntry};
 use crate::format::writer_history::{self, WriterHistory};
-use crate::format::{journal, store_file};
+use crate::format::{dir_limit, journal, store_file};
 use crate::format::{log_properties, marker, meta_properties, partition_metadata, snapshot};
 use crate::io::{DirEntry, File, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX};
 use crate::log::{check_link, group_files};
@@ -144,18 +144,21 @@ pub(super) fn properties(fs: &dyn FileSystem, dir: &Path, report: &mut Report) -
     Ok(())
 }
 
-/// Checks `klog.store`.
-pub(super) fn store(fs: &dyn FileSystem, dir: &Path, report: &mut Report) -> Result<()> {
-    let path = dir.join(store_file::FILE);
-    if let Some(Err(e)) =
-        read_small(fs, &path, report)?.map(|bytes| store_file::StoreFile::parse(&bytes))
-    {
-        report.damage_unless(
-            e.kind() == ErrorKind::Unsupported,
-            &path,
-            e.to_string(),
-            STORE,
-        );
+/// Checks the files that hold a directory's size limit.
+pub(super) fn limits(fs: &dyn FileSystem, dir: &Path, report: &mut Report) -> Result<()> {
+    for name in [store_file::FILE, dir_limit::FILE] {
+        let path = dir.join(name);
+        let Some(content) = read_small(fs, &path, report)? else {
+            continue;
+        };
+        let parsed = match name {
+            store_file::FILE => store_file::StoreFile::parse(&content).map(drop),
+            _ => dir_limit::parse(&content).map(drop),
+        };
+        if let Err(e) = parsed {
+            let is_later = e.kind() == ErrorKind::Unsupported;
+            report.damage_unless(is_later, &path, e.to_string(), STORE);
+        }
     }
     Ok(())
 }
@@ -245,6 +248,7 @@ pub(super) fn name_in_dir(path: &Path, entry: &DirEntry, report: &mut Report) {
                 journal::FILE,
                 journal::LOCK_FILE,
                 journal::USED_FILE,
+                dir_limit::FILE,
                 store_file::FILE,
                 store_file::OWNER_LOCK,
                 store_file::SOCKET,

@@ -256,7 +256,7 @@ impl Log {
     ) -> Result<AppendResult> {
         let options = context.options;
         let is_synced = options.durability == WriteDurability::Synced;
-        // `i64::MAX` means that `flush.messages` is not set, and likewise for `flush.ms` below.
+        // `i64::MAX` means that `flush.messages` is not set.
         let may_flush = is_synced || config.flush_messages < i64::MAX;
         // A non-blocking append can wait neither for a flush, nor for the work that precedes the first append or follows a roll.
         if context.blocking == Blocking::Refused && (may_flush || self.needs_preparation()) {
@@ -328,14 +328,10 @@ impl Log {
         let must_sync_here = is_synced && !context.caller_syncs;
         if must_sync_here || is_due {
             self.sync_appended(result.last_offset.next())?;
-        } else if config.flush_ms < i64::MAX {
-            // `flush_within` schedules the flush for `flush.ms`, and returns false if an earlier append has already done so. That flush
-            // has then not run yet, which the manager is notified of.
-            let was_scheduled = !self.flusher.flush_within(config.flush_ms);
-            if was_scheduled {
-                self.notify_listener(|listener| listener.flush_is_pending());
-            }
+        } else {
+            self.flusher.schedule_after_append(config);
         }
+        self.check_age(result.max_timestamp, config);
         if retry.has_rolled {
             self.notify_listener(|listener| listener.rolled(self));
         }

@@ -142,8 +142,12 @@ impl WriteItem {
         self.log.only_deletes(&self.bytes)
     }
 
-    /// Runs the manager's hook for a roll. The caller holds no lock.
+    /// Runs the manager's hooks for expired records and for a roll. The caller holds no lock.
     pub(crate) fn finish(&mut self) {
+        if let Some(result) = &self.result {
+            self.log
+                .check_age(result.max_timestamp, &self.log.local.config());
+        }
         if std::mem::take(&mut self.has_rolled) {
             self.log
                 .notify_listener(|listener| listener.rolled(&self.log));

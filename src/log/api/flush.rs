@@ -92,7 +92,7 @@ impl Log {
         self.flusher.flush(upto, Offset::MAX)
     }
 
-    /// Runs the flush that an append scheduled for `flush.ms`.
+    /// Runs the flush that an append has scheduled.
     pub(crate) fn flush_scheduled(&self) -> Result<()> {
         self.flusher.flush_scheduled()
     }
@@ -172,7 +172,7 @@ impl Log {
         Ok(base)
     }
 
-    /// As [`Self::roll`], for retention or compaction. This roll frees no space first, and does not trigger `klog.retention.on.roll`.
+    /// As [`Self::roll`], for retention or compaction. This roll frees no space first, and triggers no retention.
     pub(crate) fn roll_for_upkeep(&self) -> Result<Offset> {
         self.resume()?;
         self.flusher.roll()

@@ -196,39 +196,25 @@ impl Log {
     /// Prefer `CreateOptions::is_watermark_manual`, which is stored with the log.
     pub fn leave_high_watermark_to_caller(&self) -> Result<()> {
         self.local.check_changeable()?;
-        let mut writer = self.writer.lock();
-        // The application has now chosen, which ends a provisional choice by `hold_watermark`.
-        self.published.set_watermark_held(false);
-        writer.make_watermark_manual();
+        self.make_watermark_manual();
         Ok(())
     }
 
-    /// Makes the high watermark manual provisionally, because it was manual in an earlier run. This *hold* lasts until the application
-    /// opens the log, and chooses whether the high watermark is manual.
-    pub(crate) fn hold_watermark(&self) {
-        let mut writer = self.writer.lock();
-        // A high watermark that is already manual is not marked as held, so that `release_watermark` leaves it manual.
-        self.published
-            .set_watermark_held(!writer.is_watermark_manual());
-        writer.make_watermark_manual();
+    /// As [`Self::leave_high_watermark_to_caller`], also for a read-only log, which then follows its owner's checkpoint.
+    pub(crate) fn make_watermark_manual(&self) {
+        self.writer.lock().make_watermark_manual();
     }
 
-    /// Records that the application has opened the log without asking for a manual high watermark. If [`Self::hold_watermark`] had
-    /// made it manual, it follows the log end offset again. Returns whether that was the case.
-    pub(crate) fn release_watermark(&self) -> bool {
-        // Forget the checkpointed value, so that the high watermark does not fall back to it if it is made manual later.
-        self.published.forget_loaded_watermark();
-        // The flag is checked twice, so that an ordinary open does not wait for the append lock.
-        if !self.published.is_watermark_held() {
-            return false;
-        }
-        let mut writer = self.writer.lock();
-        let is_held = self.published.is_watermark_held();
-        if is_held {
-            writer.make_watermark_follow();
-            self.published.set_watermark_held(false);
-        }
-        is_held
+    /// Makes the high watermark follow the log end offset, in memory.
+    pub(crate) fn make_watermark_follow(&self) {
+        self.writer.lock().make_watermark_follow();
+    }
+
+    /// Whether the caller moves the high watermark, because the log is a replica.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_watermark_manual(&self) -> bool {
+        self.writer.lock().is_watermark_manual()
     }
 
     /// Sets the high watermark to `to`, clamped between the log start and end offsets, and returns it. Fails with INVALID_ARGUMENT

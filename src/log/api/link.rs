@@ -3,12 +3,12 @@
 //! A *position* is a consumer group's committed offset in this log. The groups in `klog.retention.groups` *hold* records: retention by age
 //! keeps what they have not consumed.
 //!
-//! A *store* (klog's `Store` API) can set a strict maximum age for a topic. The log then has the rule `expires_unconsumed`, and retention
+//! A *store* (klog's `Store` API) can set a strict maximum age for a topic. The log then has the rule `has_strict_max_age`, and retention
 //! by age deletes unconsumed records too. Only a *dead job* delays that. It is a record of a work queue whose processing has failed for
 //! good, and of which there is no dead letter (a copy in another topic) yet.
 
 use std::fmt::Debug;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use super::space::{Need, Refused};
@@ -18,7 +18,7 @@ use crate::format::commit_identity::LogIdentity;
 use crate::io::sync::Mutex;
 use crate::io::{Rank, Request};
 use crate::log::{Event, EventKind, Log, LogPlace, Stored, identity};
-use crate::types::Offset;
+use crate::types::{Offset, TimestampMs};
 
 /// The committed positions of consumer groups. The caller must hold no lock of a log.
 pub(crate) trait Consumers: Debug + Send + Sync {
@@ -62,8 +62,8 @@ pub(crate) trait LogListener: Debug + Send + Sync {
     /// space it may use), or the final error.
     fn free_space(&self, error: Error, need: Need<'_>) -> Result<Rank>;
 
-    /// An append found that the flush for `flush.ms` has not run yet.
-    fn flush_is_pending(&self);
+    /// An append has stored records that are older than `retention.ms`, which is `limit_ms`. Only the first such append calls this.
+    fn appended_expired(&self, log: &Log, newest: TimestampMs, limit_ms: i64);
 }
 
 /// A log's references to its manager. Each is set at most once, and a log without a manager has none.
@@ -80,6 +80,10 @@ pub(crate) struct Link {
     gate: Mutex<()>,
     /// Set only for a log of a read-only manager.
     owner: OnceLock<Arc<dyn OwnerDirs>>,
+    /// Whether the log has reported an append of expired records.
+    has_reported_expired: AtomicBool,
+    /// No commit gets an earlier time. See `tombstones.rs`.
+    earliest_commit_ms: AtomicI64,
     /// The last write that found no space.
     refused: Mutex<Option<Box<Refused>>>,
 }
@@ -92,6 +96,29 @@ impl Log {
     pub(crate) fn last_refusal(&self) -> Refused {
         let refused = self.link.refused.lock();
         refused.as_deref().cloned().unwrap_or_default()
+    }
+
+    pub(super) fn earliest_commit_time(&self) -> TimestampMs {
+        TimestampMs(self.link.earliest_commit_ms.load(Ordering::SeqCst))
+    }
+
+    pub(super) fn raise_commit_time(&self, earliest: TimestampMs) {
+        let earliest_ms = &self.link.earliest_commit_ms;
+        earliest_ms.fetch_max(earliest.0, Ordering::SeqCst);
+    }
+
+    /// Reports the first append whose `newest` record has expired already. The caller holds no lock.
+    #[inline]
+    pub(super) fn check_age(&self, newest: TimestampMs, config: &LogConfig) {
+        if let Some(limit_ms) = config.retention_ms
+            && newest.is_some()
+            && self.now().0.saturating_sub(newest.0) > limit_ms
+            && config.stated_retention_ms().is_some()
+            && !config.rules.leaves_warnings_to_store
+            && !self.link.has_reported_expired.swap(true, Ordering::SeqCst)
+        {
+            self.notify_listener(|listener| listener.appended_expired(self, newest, limit_ms));
+        }
     }
 
     pub(crate) fn link_consumers(&self, consumers: Arc<dyn Consumers>) {
@@ -294,7 +321,7 @@ impl Log {
         slowest
     }
 
-    /// The offset of the first dead job, or [`Offset::MAX`] if there is none. Even with the rule `expires_unconsumed`, retention by age
+    /// The offset of the first dead job, or [`Offset::MAX`] if there is none. Even with the rule `has_strict_max_age`, retention by age
     /// deletes nothing from this offset on.
     pub(crate) fn first_dead_job(&self) -> Offset {
         let consumers = self.link.consumers.get();
@@ -321,8 +348,8 @@ impl Log {
         let (position, group) = self
             .slowest_group()
             .filter(|(position, _)| *position < start)?;
-        // With `expires_unconsumed`, a size limit never deletes unconsumed records. The cause must then be the maximum age, not `key`.
-        let key = if self.config().rules.expires_unconsumed {
+        // With `has_strict_max_age`, a size limit never deletes unconsumed records. The cause must then be the maximum age, not `key`.
+        let key = if self.config().rules.has_strict_max_age {
             "the maximum age"
         } else {
             key

@@ -17,6 +17,7 @@ mod refresh;
 mod remove;
 mod segment_info;
 mod space;
+mod tombstones;
 
 pub(crate) use append::{AppendContext, Precondition};
 pub(crate) use atomic::{Outcome, Refusal, WriteItem, write_atomically};

@@ -14,10 +14,12 @@
 mod fast;
 mod kept;
 mod slice;
+mod tombstones;
 mod truncation;
 
 pub use slice::RecordSlice;
 use slice::{BatchInfo, DecodedRecord};
+use tombstones::TombstoneWatch;
 pub(crate) use truncation::SharedTruncations;
 
 use std::sync::Arc;
@@ -111,6 +113,8 @@ pub struct Cursor {
     /// A copy of `truncations` that another thread can read. When a consumer of a read-only log commits an offset, the copy shows whether
     /// its cursor has seen the latest truncation.
     shared_truncations: Option<SharedTruncations>,
+    /// Present for the cursor of a consumer group.
+    tombstones: Option<Box<TombstoneWatch>>,
     /// See [`Self::skipped`].
     skipped: u64,
     /// Whether the cursor refreshes a consumer's read-only log when it reaches the end.
@@ -154,6 +158,7 @@ impl Log {
             truncations: self.published.truncations(),
             rewrites: 0,
             shared_truncations: None,
+            tombstones: None,
             skipped: 0,
             refreshes: self.refresher.is_some(),
         }
@@ -326,7 +331,7 @@ impl Cursor {
             // At the end of the buffer, stop if there are decoded records: they point into the buffer, so it must not be refilled.
             // Otherwise refill it, and stop if the log has no more batches.
             let at_end_of_buffer = self.current.is_none() && self.batch_at >= self.filled;
-            if at_end_of_buffer && (!self.decoded.is_empty() || !self.fill(max)?) {
+            if at_end_of_buffer && (!self.decoded.is_empty() || !self.fill_and_check(max)?) {
                 break;
             }
             // Between batches, try the fast path for whole uncompressed batches first.

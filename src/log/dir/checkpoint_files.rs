@@ -119,16 +119,8 @@ impl DirHealth {
     ) -> Result<()> {
         let mut state = self.checkpoints.state.lock();
         if matches!(urgency, Urgency::IfChanged | Urgency::AtClose) {
-            // A file of zero bytes also means "no entries". By default it is replaced with Kafka's form of an empty list. A directory with
-            // the rule `accepts_empty_checkpoints` leaves it as it is, which saves a write and a sync.
-            let may_stay_empty = || {
-                self.rules().accepts_empty_checkpoints
-                    && content == checkpoint::write(&Offsets::default())
-            };
-            let is_equal =
-                |stored: &Vec<u8>| *stored == content || (stored.is_empty() && may_stay_empty());
             match state.durable(fs, self.path(), name) {
-                Ok(Durable::Read(stored) | Durable::Written(stored)) if is_equal(stored) => {
+                Ok(Durable::Read(stored) | Durable::Written(stored)) if *stored == content => {
                     return Ok(());
                 }
                 Err(e) if urgency == Urgency::AtClose => return Err(e),

@@ -5,16 +5,22 @@
 //! recovery which segments may be unsynced.
 //!
 //! The first unflushed append schedules a flush of its log, `flush.ms` later. If `log.flush.scheduler.interval.ms` is set, nothing is
-//! scheduled, and Kafka's periodic check applies instead.
+//! scheduled, and Kafka's periodic check applies instead. Without either key the delay is [`SyncRequests::default_delay_ms`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, LogConfig};
 use crate::io::Bell;
 use crate::io::sync::Mutex;
 use crate::sorted::SortedSet;
 use crate::types::{TimestampMs, TopicPartition};
+
+/// The shortest delay of a flush whose `flush.ms` is not stated.
+const DEFAULT_FLUSH_MS_MIN: i64 = 1000;
+const DEFAULT_FLUSH_MS_MAX: i64 = 30_000;
+/// That delay is this long for each log that waits for a flush, so a manager makes about 40 such flushes a second.
+const DEFAULT_FLUSH_MS_PER_LOG: i64 = 25;
 
 /// The sync requests of all logs of a manager. Times are on the monotonic clock.
 #[derive(Debug, Default)]
@@ -74,12 +80,24 @@ impl SyncRequests {
         self.has_rolls.swap(false, Ordering::SeqCst)
     }
 
-    /// Records the `flush.ms` of a log, for [`Self::horizon`].
-    pub(crate) fn note_flush_interval(&self, flush_ms: i64) {
+    /// Records the shortest delay of a log's flush, for [`Self::horizon`].
+    pub(crate) fn note_flush_interval(&self, config: &LogConfig) {
+        let flush_ms = if config.has_default_flush {
+            DEFAULT_FLUSH_MS_MIN
+        } else {
+            config.flush_ms
+        };
         if self.schedules_flushes && flush_ms < i64::MAX {
             let mut shortest = self.shortest_ms.lock();
             *shortest = Some(shortest.map_or(flush_ms, |ms| ms.min(flush_ms)));
         }
+    }
+
+    /// The delay of a flush whose `flush.ms` is not stated. It grows with the active logs, or their syncs would occupy the disk.
+    pub(crate) fn default_delay_ms(&self) -> i64 {
+        let waiting = i64::try_from(self.flushes.lock().len()).unwrap_or(i64::MAX);
+        let delay_ms = waiting.saturating_mul(DEFAULT_FLUSH_MS_PER_LOG);
+        delay_ms.clamp(DEFAULT_FLUSH_MS_MIN, DEFAULT_FLUSH_MS_MAX)
     }
 
     /// Schedules a flush of the log of `partition`. Wakes the background thread if it is due before all others.
@@ -103,9 +121,9 @@ impl SyncRequests {
         due
     }
 
-    /// Returns the scheduled flush that is due first.
-    pub(crate) fn first_flush(&self) -> Option<(TimestampMs, TopicPartition)> {
-        self.flushes.lock().first().cloned()
+    /// Returns when the first scheduled flush is due.
+    pub(crate) fn first_due(&self) -> Option<TimestampMs> {
+        self.flushes.lock().first().map(|(due, _)| *due)
     }
 
     /// Returns the earliest time at which an append after `now` can make a flush due. An append cannot wake an application that calls

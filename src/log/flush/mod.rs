@@ -25,6 +25,7 @@ use super::lock_order::{Held, Level};
 use super::properties::PropertiesFile;
 use super::published::Published;
 use super::writer::Writer;
+use crate::config::LogConfig;
 use crate::error::{Error, Result};
 use crate::format::names::SegmentFileKind;
 use crate::io::sync::{Mutex, MutexGuard};
@@ -46,7 +47,7 @@ pub(super) struct Flusher {
     group: FlushGroup,
     /// When a flush last raised the recovery point, or the log was opened, in monotonic time.
     last_flush: AtomicI64,
-    /// Whether a flush for `flush.ms` is scheduled.
+    /// Whether a flush is scheduled.
     is_scheduled: AtomicBool,
     /// Caches that the log is neither new nor inherited, because finding that out takes the append lock.
     has_durable_dir: AtomicBool,
@@ -80,7 +81,7 @@ impl Flusher {
         writer: &Arc<Writer>,
     ) -> Self {
         let syncs = local.shared().syncs();
-        syncs.note_flush_interval(local.config().flush_ms);
+        syncs.note_flush_interval(&local.config());
         Self {
             local: Arc::clone(local),
             published: Arc::clone(published),
@@ -177,26 +178,36 @@ impl Flusher {
         self.local.clock().monotonic().0.saturating_sub(last) >= self.local.config().flush_ms
     }
 
-    /// Schedules a flush in `flush_ms`, after an append. Returns false if one is scheduled already.
-    #[cold]
-    pub(super) fn flush_within(&self, flush_ms: i64) -> bool {
-        let is_first = !self.is_scheduled.load(Ordering::SeqCst);
-        if is_first {
-            self.schedule(flush_ms);
+    /// Schedules a flush after an append, if `config` asks for one and none is scheduled.
+    #[inline]
+    pub(super) fn schedule_after_append(&self, config: &LogConfig) {
+        if !self.is_scheduled.load(Ordering::SeqCst) {
+            self.schedule_under(config);
         }
-        is_first
     }
 
-    /// Applies a lower `flush.ms` to the records that are already unflushed.
-    pub(super) fn shorten_interval(&self, flush_ms: i64) {
-        self.local.shared().syncs().note_flush_interval(flush_ms);
+    /// Applies a changed `flush.ms` to the records that are already unflushed. An earlier flush stays scheduled.
+    pub(super) fn change_interval(&self, config: &LogConfig) {
+        self.local.shared().syncs().note_flush_interval(config);
+        // A flush that the old value has scheduled may be far away.
+        self.is_scheduled.store(false, Ordering::SeqCst);
         if !self.local.is_read_only()
             && self.published.recovery_point() < self.published.end_offset()
         {
-            self.schedule(flush_ms);
+            self.schedule_under(config);
         }
     }
 
+    #[inline]
+    fn schedule_under(&self, config: &LogConfig) {
+        if config.has_default_flush {
+            self.schedule(self.local.shared().syncs().default_delay_ms());
+        } else if config.flush_ms < i64::MAX {
+            self.schedule(config.flush_ms);
+        }
+    }
+
+    #[cold]
     fn schedule(&self, delay_ms: i64) {
         self.is_scheduled.store(true, Ordering::SeqCst);
         let due = TimestampMs(self.local.clock().monotonic().0.saturating_add(delay_ms));
@@ -208,11 +219,18 @@ impl Flusher {
     pub(super) fn flush_scheduled(&self) -> Result<()> {
         // The flag is cleared first, so that an append which this flush misses schedules another flush.
         self.is_scheduled.store(false, Ordering::SeqCst);
-        self.flush_all().inspect_err(|e| {
-            if !e.took_dir_offline() {
-                self.schedule(RETRY_MS_MIN);
-            }
-        })
+        let config = self.local.config();
+        let has_records = self.published.recovery_point() < self.published.end_offset();
+        let flushed = self.flush_all();
+        match &flushed {
+            // No caller waits for such a sync, so it is no reason to write zeros ahead.
+            Ok(()) if config.has_default_flush && has_records => self.writer.lock().uncount_sync(),
+            Ok(()) => {}
+            Err(e) if e.took_dir_offline() => {}
+            Err(_) if config.has_default_flush => self.schedule_under(&config),
+            Err(_) => self.schedule(RETRY_MS_MIN),
+        }
+        flushed
     }
 
     /// Syncs the rollback of an append that failed with `error`, so that power loss cannot restore its batches. Returns the error to

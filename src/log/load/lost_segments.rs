@@ -23,5 +23,5 @@ pub(super) fn evidence_of_losses(source: Source<'_>, entries: &[DirEntry]) -> Op
     // There is no manifest, for example because an earlier klog release wrote the log. If the log should have one, an index without its
     // segment is the only evidence. It is used only after a clean shutdown, because a crash can leave the indexes of a deleted segment.
     let is_clean = source.options.shutdown == Shutdown::Clean;
-    (source.options.config.rules.keeps_manifest && is_clean).then_some(Evidence::LeftoverIndexes)
+    (!source.options.config.rules.follows_kafka && is_clean).then_some(Evidence::LeftoverIndexes)
 }

@@ -330,7 +330,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
     // A store writes the first leader epoch of a new log in advance. Loading drops an epoch without records, which would rewrite the file.
     // If the log has never had a record, `forget_first` drops the epoch only from the cache, which saves that write.
     let is_unused = |only: &Segment| only.base_offset() == Offset::ZERO && only.size_bytes() == 0;
-    if options.config.rules.keeps_unused_epoch_file
+    if !options.config.rules.follows_kafka
         && matches!(&loader.segments[..], [only] if is_unused(only))
     {
         loader.epochs.forget_first();
@@ -587,8 +587,9 @@ impl Loader<'_> {
                 self.create_segment(self.options.log_start)?
             }
         };
-        // With this rule, the bytes since the last index entry count towards `index.interval.bytes`. Kafka restarts that count at 0.
-        if self.options.config.rules.resumes_index_interval {
+        // The bytes since the last index entry count towards `index.interval.bytes`. Kafka restarts that count at 0, so short runs of a
+        // program would never add an entry.
+        if !self.options.config.rules.follows_kafka {
             writer.resume_index_interval()?;
         }
         // The list must end with the writer's segment, whether that replaces an entry or is new.
@@ -699,10 +700,11 @@ impl Loader<'_> {
             log_start,
             end,
             now: self.now,
+            dates_producers: self.options.config.dates_producers(),
         };
         // After a clean shutdown, the rebuild follows Kafka and writes a snapshot even for a log without records. The next startup only
-        // removes it again. An empty log with the rule `omits_needless_snapshots` avoids that snapshot by rebuilding as after a crash.
-        let omits_snapshot = self.options.config.rules.omits_needless_snapshots && log_start == end;
+        // removes it again. An empty log that does not follow Kafka avoids that snapshot by rebuilding as after a crash.
+        let omits_snapshot = !self.options.config.rules.follows_kafka && log_start == end;
         let shutdown = if omits_snapshot {
             Shutdown::Unclean
         } else {

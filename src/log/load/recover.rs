@@ -106,6 +106,7 @@ impl Loader<'_> {
             log_start,
             end: known_below,
             now: self.now,
+            dates_producers: self.options.config.dates_producers(),
         };
         let flushed_roll = self.is_roll_flushed(&segment).then_some(base);
         producers.assume_durable(self.synced_snapshot.or(flushed_roll));
@@ -136,6 +137,7 @@ impl Loader<'_> {
                 *self.restart = Some(Restart::Split(base));
             }
         })?;
+        producers.date_replayed(&segment, known_below, range)?;
         let lost = verified.corruption.as_ref();
         let truncation = lost
             .map(|lost| self.allow_truncation(&segment, lost))

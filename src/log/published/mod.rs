@@ -19,7 +19,7 @@ mod watch;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
+use std::sync::atomic::{AtomicI64, AtomicU64};
 
 use arc_swap::{ArcSwap, Guard};
 
@@ -75,9 +75,6 @@ pub(crate) struct Published {
     checkpoint_limit: AtomicI64,
     /// The checkpointed high watermark. It is kept from loading until the application chooses whether the high watermark is manual.
     loaded_watermark: Mutex<Option<LoadedWatermark>>,
-    /// Whether the high watermark is *held*: it was manual in an earlier run, and is treated as manual until the application chooses.
-    /// Changes only under the append lock.
-    is_watermark_held: AtomicBool,
     /// The corruption that makes a read-only log end early, if there is any.
     blocked: Mutex<Option<Error>>,
     waits: Arc<WaitList>,
@@ -111,7 +108,6 @@ impl Published {
             recovered_below: AtomicI64::new(loaded.recovered_below.0),
             checkpoint_limit: AtomicI64::new(options.recovery_point.0),
             loaded_watermark: Mutex::default(),
-            is_watermark_held: AtomicBool::new(false),
             blocked: Mutex::default(),
             waits: Arc::default(),
         }
@@ -275,14 +271,6 @@ impl Published {
                 log_end: end.offset,
             });
         }
-    }
-
-    pub(super) fn is_watermark_held(&self) -> bool {
-        self.is_watermark_held.load(SeqCst)
-    }
-
-    pub(super) fn set_watermark_held(&self, is_held: bool) {
-        self.is_watermark_held.store(is_held, SeqCst);
     }
 
     pub(crate) fn forget_loaded_watermark(&self) {

@@ -69,9 +69,8 @@ impl Reader {
         ))
     }
 
-    /// Returns the first record with a timestamp of at least `target`. Like Kafka, searches only the first segment whose largest
-    /// timestamp reaches `target`, even if its matching records were deleted or compacted. If the log's configuration has
-    /// `searches_later_segments`, the search then continues in the later segments.
+    /// Returns the first record with a timestamp of at least `target`. Unlike Kafka, the search continues after a segment whose
+    /// matching records were deleted or compacted, because a reader would otherwise skip the later ones.
     pub(crate) fn find_timestamp(&self, target: TimestampMs) -> Result<Option<RecordTime>> {
         let end = self.published.ends().0;
         let segments = self.published.segments();
@@ -80,16 +79,17 @@ impl Reader {
         };
         let candidates = segments.from_floor(first.base_offset());
         for (index, segment) in candidates.iter().enumerate() {
+            // The largest timestamp of a closed segment is final, and saves reading it.
+            if index + 1 < candidates.len() && segment.max_timestamp()?.timestamp < target {
+                continue;
+            }
             let found = segment.find_time_within(
                 target,
                 self.published.start_offset(),
                 end.extent_of(segment, candidates.get(index + 1)),
                 self.max_body_bytes(),
             )?;
-            // Retention raises the log start offset some syncs before it deletes the segments, whereas Kafka does both at once. So an
-            // expired segment must not end the search.
-            let continues = self.local.config().rules.searches_later_segments || first.is_expired();
-            if found.is_some() || !continues {
+            if found.is_some() {
                 return Ok(found);
             }
         }

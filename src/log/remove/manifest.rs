@@ -72,12 +72,10 @@ impl Remover {
         self.manifest.get()?.loss_at_load.as_deref()
     }
 
-    /// Whether the log maintains a manifest: it was loaded with one, its own configuration asks for one, or its log directory asks for one
-    /// in every log.
+    /// Whether the log maintains a manifest. One that follows Kafka does so only if it was loaded with one.
     fn keeps_manifest(&self) -> bool {
         self.manifest.get().is_some_and(|state| state.was_loaded)
-            || self.local.config().rules.keeps_manifest
-            || self.local.health().rules().keeps_manifests
+            || !self.local.config().rules.follows_kafka
     }
 
     /// Keeps other threads from changing the file, for example while the log's directory is renamed. Also forgets which segments are

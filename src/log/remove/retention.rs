@@ -120,15 +120,15 @@ fn expired_prefix(
 
 /// Reads the largest timestamps into `ages`, up to the first segment that has not expired.
 ///
-/// A segment that was written under a wrong clock can have a timestamp far in the future, which would stop retention by age. The rule
-/// `distrusts_future_timestamps` handles that. A segment is *future-dated* if an append would now reject its timestamp as too far ahead.
+/// A segment that was written under a wrong clock can have a timestamp far in the future, which would stop retention by age. Only a log
+/// that follows Kafka accepts that. A segment is *future-dated* if an append would now reject its timestamp as too far ahead.
 /// Such a segment is really older than the segments after it, so it expires when they do.
 ///
 /// But the present clock may be the wrong one, and a few records that were stamped by it must not delete a whole log. So:
 /// - The expired later segments must have at least as many bytes as the future-dated ones.
 /// - The modification times of their files must have expired too, because a program can give new records old timestamps.
 ///
-/// With the rule `distrusts_near_future`, any timestamp after `now` makes a segment future-dated. A sender with a fast clock may put one
+/// With the rule `has_strict_max_age`, any timestamp after `now` makes a segment future-dated. A sender with a fast clock may put one
 /// into every segment, so such a segment also expires by the time of its last write. No record is younger than that.
 fn read_ages(
     ages: &mut [SegmentAge],
@@ -147,14 +147,14 @@ fn read_ages(
     let mut unmatched_bytes = 0;
     for (index, segment) in segments.iter().enumerate() {
         let mut time = segment.largest_timestamp()?;
-        let is_distrusted = config.rules.distrusts_near_future && time > now;
+        let is_distrusted = config.rules.has_strict_max_age && time > now;
         // A file time that is far from the timestamp may be wrong itself, for example after a copy.
         if is_distrusted && segment.modified()?.0 >= time.0.saturating_sub(CLOCK_ERROR_MS_MIN) {
             time = time.min(segment.modified()?);
         }
         let latest_ms = if is_distrusted { now.0 } else { latest_ms };
         ages[index].largest_timestamp = time;
-        if config.rules.distrusts_future_timestamps && time.0 > latest_ms {
+        if !config.rules.follows_kafka && time.0 > latest_ms {
             ahead.push(index);
             unmatched_bytes += segment.size_bytes();
         } else if !has_expired(time) || (!ahead.is_empty() && !has_expired(segment.modified()?)) {
@@ -204,7 +204,7 @@ impl Remover {
     /// when needed:
     /// - `first_unconsumed()` is the committed offset of the slowest group in `klog.retention.groups`. The records from there on do not
     ///   expire by age. With `klog.on.full=refuse`, they do not expire by size either.
-    /// - With the rule `expires_unconsumed`, age deletes unconsumed records too, but none from `first_dead_job()` on. A *dead job* is a
+    /// - With the rule `has_strict_max_age`, age deletes unconsumed records too, but none from `first_dead_job()` on. A *dead job* is a
     ///   record of a work queue that has failed for good. It must stay until it has been copied to the dead-letter queue.
     pub(crate) fn expired(
         &self,
@@ -229,10 +229,11 @@ impl Remover {
         let mut input = RetentionInput::of(
             config,
             self.published.start_offset(),
-            if config.rules.keeps_open_transactions {
-                watermarks.last_stable_offset()
-            } else {
+            // Stopping at the last stable offset means that a transaction is never committed without its first records.
+            if config.rules.follows_kafka {
                 watermarks.high_watermark
+            } else {
+                watermarks.last_stable_offset()
             },
             self.local.clock().now(),
         );
@@ -285,7 +286,7 @@ impl Remover {
             )?;
             let by_age = expired_segments(&ages, &input);
             if by_age > count {
-                let kept_from = if config.rules.expires_unconsumed {
+                let kept_from = if config.rules.has_strict_max_age {
                     first_dead_job()
                 } else {
                     first_unconsumed()
@@ -319,18 +320,10 @@ impl Remover {
             // Records that are appended meanwhile are beyond `log_start`, and stay.
             self.flusher.roll()?;
             // Sync the new segment's directory entry now, so that the next append need not wait for that.
-            if self.local.config().rules.syncs_after_emptying {
-                self.flusher.flush_before_append()?;
-            }
+            self.flusher.flush_before_append()?;
         }
         // The leader epoch file is trimmed in the second step, once the new log start offset is checkpointed.
-        self.raise_start(expired.log_start, Some(expired.truncations), |_| {
-            let segments = self.published.segments();
-            for segment in segments.range(Offset(0), expired.log_start) {
-                segment.mark_expired();
-            }
-            Ok(())
-        })
+        self.raise_start(expired.log_start, Some(expired.truncations), |_| Ok(()))
     }
 
     /// Raises the log start offset to `before`, and removes the leader epochs below it.

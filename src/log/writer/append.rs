@@ -490,7 +490,8 @@ impl WriterGuard<'_> {
         // Nothing can fail from here on. The indexes, the producers and the log end follow.
         state.active.commit(stamped.headers);
         if let Some(changes) = changes {
-            changes.merge_into(state.producers.producers_mut());
+            let append_time = config.dates_producers().then(|| self.local.clock().now());
+            changes.merge_into(state.producers.producers_mut(), append_time);
         }
         // The producer state now reflects all batches below `end`.
         state.producers.set_map_end(end);

@@ -1,4 +1,4 @@
-//! The rolls that `klog.defaults=application` derives: the rules `derives_roll_size` and `rolls_by_clock`.
+//! The rolls that klog derives from a log's limits: the rules `derives_roll_size` and `rolls_by_clock`.
 //!
 //! A segment rolls by age once both its timestamps and the clock have advanced by the roll age. The timestamps alone would roll a backfill
 //! at each record. The clock alone would roll at each start of a program that appends late events, because no file says when a loaded

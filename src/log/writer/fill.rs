@@ -162,6 +162,11 @@ impl WriterGuard<'_> {
             .map_err(|e| self.local.record_error(e))
     }
 
+    /// Takes back [`Self::count_sync`] for a sync that zeros need not speed up.
+    pub(crate) fn uncount_sync(&mut self) {
+        self.state.syncs.since_fill = self.state.syncs.since_fill.saturating_sub(1);
+    }
+
     /// Records a sync of the active segment.
     pub(crate) fn count_sync(&mut self) {
         self.state.syncs.since_fill = self.state.syncs.since_fill.saturating_add(1);

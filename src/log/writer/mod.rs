@@ -494,6 +494,7 @@ impl WriterGuard<'_> {
             log_start: self.published.start_offset(),
             end: self.state.end,
             now: self.local.clock().now(),
+            dates_producers: self.local.config().dates_producers(),
         }
     }
 

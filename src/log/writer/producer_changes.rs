@@ -16,7 +16,7 @@ use crate::state::append_rules::{self, Rules, TxnVersion};
 use crate::state::producer::{BatchDescriptor, StagedProducer};
 use crate::state::producers::Producers;
 use crate::state::transactions::CompletedTxn;
-use crate::types::Offset;
+use crate::types::{Offset, TimestampMs};
 
 /// The result of the producer checks.
 #[derive(Debug)]
@@ -143,10 +143,14 @@ impl Changes {
         entries
     }
 
-    /// Applies the changes. Call this only after the batches are written.
-    pub(super) fn merge_into(self, producers: &mut Producers) {
+    /// Applies the changes. Call this only after the batches are written. The producers expire by `append_time`, if there is one.
+    pub(super) fn merge_into(self, producers: &mut Producers, append_time: Option<TimestampMs>) {
         for staged in self.staged {
+            let producer_id = staged.producer_id();
             producers.merge(staged);
+            if let Some(now) = append_time {
+                producers.note_append(producer_id, now);
+            }
         }
         for txn in &self.completed {
             producers.transactions.complete(txn);

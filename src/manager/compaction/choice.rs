@@ -12,7 +12,6 @@ use crate::error::Result;
 use crate::log::Log;
 use crate::manager::cleaning::Work;
 use crate::manager::dirs::LogDir;
-use crate::manager::unattended::Upkeep;
 use crate::sorted::OrderBy;
 use crate::types::{TimestampMs, TopicPartition};
 
@@ -48,7 +47,6 @@ impl Compaction {
         skipped: &BTreeSet<TopicPartition>,
     ) -> Result<Option<CleanedLog>> {
         self.check_allowed(options)?;
-        self.unattended.note(Upkeep::Compaction);
         let now = self.context.clock().monotonic();
         let next = || self.ranking.lock().pop(now);
         while let Some(partition) = next() {

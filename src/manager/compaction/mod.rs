@@ -15,11 +15,11 @@ use std::sync::Arc;
 use super::cleaning::{Availability, Cleaning, Work};
 use super::context::Context;
 use super::dirs::Dirs;
+use super::limit_warnings::LimitWarnings;
 use super::on_roll::OnRoll;
 use super::registry::{Registry, contains};
 use super::retention::Retention;
 use super::topics::Topics;
-use super::unattended::{Unattended, Upkeep};
 use super::{LowerParts, Pass, Task};
 use crate::cleaner::erase::{Erased, Eraser};
 use crate::cleaner::examine::{Active, Examined, examine};
@@ -28,7 +28,6 @@ use crate::cleaner::stats::{Cleaned, Stats};
 use crate::cleaner::throttle::Throttle;
 use crate::cleaner::watch::CancelCheck;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::sync::Mutex;
 use crate::io::{Borrower, Stopwatch};
 use crate::log::{EventKind, Log};
@@ -118,7 +117,7 @@ pub(super) struct Compaction {
     registry: Arc<Registry>,
     dirs: Arc<Dirs>,
     cleaning: Arc<Cleaning>,
-    unattended: Arc<Unattended>,
+    limit_warnings: Arc<LimitWarnings>,
     on_roll: Arc<OnRoll>,
     topics: Arc<Topics>,
     retention: Arc<Retention>,
@@ -142,7 +141,7 @@ impl Compaction {
             registry: Arc::clone(&lower.registry),
             dirs: Arc::clone(&lower.dirs),
             cleaning: Arc::clone(&lower.cleaning),
-            unattended: Arc::clone(&lower.unattended),
+            limit_warnings: Arc::clone(&lower.limit_warnings),
             on_roll: Arc::clone(&lower.on_roll),
             topics: Arc::clone(topics),
             retention: Arc::clone(retention),
@@ -198,15 +197,12 @@ impl Compaction {
         self.check_allowed(options)?;
         log.check_open()?;
         let partition = log.partition();
-        if &*partition.topic != OFFSETS_TOPIC {
-            self.unattended.note(Upkeep::Compaction);
-        }
         check_compacted(log)?;
         if options.roll == Roll::First && !options.is_dry() {
             let borrowing = log.dir_health().space().borrow(Borrower::Compaction);
             log.roll_for_upkeep()?;
             drop(borrowing);
-            self.on_roll.retain(log);
+            self.on_roll.keep_limits(log);
         }
         let Some(mut work) = self.cleaning.begin(partition)? else {
             return Err(self.cleaning.not_free(partition));
@@ -274,7 +270,7 @@ impl Compaction {
         dir.health().journal().erase(self.context.fs())?;
         let erased = eraser.erase().map_err(|e| dir.record_error(e))?;
         let end = log.ends().0.segment_base;
-        let is_counted = log.config().rules.compacts_finished_records;
+        let is_counted = log.config().rules.deletes_when_consumed;
         if is_counted && erased.records > 0 && self.dirs.cleaner_offset(log)? < Some(end) {
             // The counts of a queue's records look for gaps only below this offset.
             self.store_checkpoint(log, end, Store::Now)?;
@@ -386,7 +382,9 @@ impl Compaction {
         };
         let stopwatch = Stopwatch::start();
         let cleanable = examined.cleanable;
-        let outcome = pass::clean_and_release(log, examined, &pass_options, surroundings);
+        let before_removal = |offset| self.topics.note_removed_tombstones(log, offset);
+        let outcome =
+            pass::clean_and_release(log, examined, &pass_options, surroundings, &before_removal);
         if let Ok(cleaned) = &outcome
             && !options.is_dry()
         {
@@ -420,7 +418,7 @@ impl Compaction {
         let stored = work.end().and(stored);
         let cleaned = outcome?;
         stored?;
-        self.unattended.note_pass(Upkeep::Compaction);
+        self.limit_warnings.note_cleaner_pass();
         self.note_pass(log, &cleaned);
         if let Some(dir) = self.dirs.of(log) {
             dir.emit(EventKind::Cleaned, log.partition());

@@ -6,6 +6,7 @@ mod cleaner_offsets;
 mod deletions;
 mod foreign_checkpoint;
 mod futures;
+mod limit;
 mod meta;
 mod missing;
 mod move_intent;
@@ -44,6 +45,7 @@ pub(super) use checkpoints::{Checkpoints, Limit, load_options};
 pub(crate) use deletions::remove_tree;
 pub(super) use deletions::{BORROWED_MAX, Deletions, delete_path, remove_oldest};
 pub(crate) use foreign_checkpoint::ForeignCheckpoint;
+pub(crate) use limit::read_stored_limit;
 pub(super) use missing::record_missing_logs;
 pub(crate) use missing::{accept_missing_logs, missing_logs, present_logs};
 pub(super) use move_intent::MoveIntent;
@@ -146,9 +148,7 @@ impl Dirs {
         // Without a broker epoch, an empty marker means the same as a whole one.
         let written = write_marker(fs, &path, &marker::write(epoch));
         let written = written.and_then(|file| if epoch < 0 { Ok(()) } else { file.sync() });
-        // All that the marker vouches for is durable, so losing it only costs a recovery.
-        let is_optional = epoch < 0 && dir.health.rules().skips_marker_sync;
-        let synced = written.and_then(|()| if is_optional { Ok(()) } else { dir.sync() });
+        let synced = written.and_then(|()| dir.sync());
         synced.map_err(|e| {
             // Even an empty file would be read as a marker.
             let _ = fs.remove_file(&path);
@@ -327,7 +327,7 @@ impl LogDir {
         // Beside a read-only manager, an owner that is starting may remove it first.
         self.was_clean = has_marker && remove_file_if_exists(fs, &marker)?;
         if !self.was_clean {
-            if self.health.rules().skips_first_sync && self.is_unused(fs)? {
+            if self.is_unused(fs)? {
                 return Ok(Shutdown::Unclean);
             }
             // A killed owner may have removed the marker, or created logs, without syncing the directory.

@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::limit::{read_stored_limit, store_limit};
 use super::meta::{check_ensemble, read_meta};
 use super::{LOCK_FILE, LogDir};
-use crate::config::DirRules;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::format::incomplete::{self, Incomplete};
 use crate::format::names::{DirKind, RESTORING_DIR, SegmentFile, SegmentFileKind, classify_dir};
-use crate::format::{journal, marker, meta_properties, store_file};
+use crate::format::{dir_limit, journal, marker, meta_properties, store_file};
 use crate::io::{
     DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, Space, SpaceOptions,
     Spaces, borrowing_reserve, create_dir_all, read_parsed, sync_name,
@@ -18,7 +18,6 @@ use crate::io::{
 use crate::log::FindingKind;
 use crate::manager::context::Context;
 use crate::manager::for_store::rules::dir_rules;
-use crate::manager::for_store::store_file::read_stored_limit;
 use crate::manager::report::Report;
 use crate::manager::{Access, ManagerOptions};
 
@@ -112,7 +111,7 @@ pub(in crate::manager) fn open_dirs(
     Ok(dirs)
 }
 
-/// Gives each directory its size limit: the stated one, or else that of its store.
+/// Gives each directory its size limit: the stated one, which it then stores, or else the stored one.
 fn open_spaces(
     dirs: &[LogDir],
     options: &mut ManagerOptions,
@@ -148,8 +147,8 @@ fn open_spaces(
             }
         }
         let volume = context.disk().volume(&dir.path);
-        let unmarked = options.config.broker.rules.unmarked_dirs;
-        let rules = match dir_rules(&*options.fs, &dir.path, unmarked) {
+        let is_stores = options.config.broker.is_stores();
+        let rules = match dir_rules(&*options.fs, &dir.path, is_stores) {
             Ok(rules) => rules,
             Err(e) => {
                 dir.fail(e, report);
@@ -182,10 +181,25 @@ fn open_spaces(
         ) {
             Err(e) if e.kind() == ErrorKind::InvalidConfig => return Err(e),
             Err(e) => dir.fail(e, report),
+            Ok(()) if options.config.broker.stores_limit && !is_stores => {
+                store_stated_limit(dir, given, context, report);
+            }
             Ok(()) => {}
         }
     }
     Ok(())
+}
+
+/// A full disk must not fail the open, because only an open manager can free space.
+fn store_stated_limit(dir: &LogDir, limit: Option<u64>, context: &Context, report: &mut Report) {
+    match context.essential(|| store_limit(context.fs(), &dir.path, limit)) {
+        Err(e) if e.lacks_space() => {
+            let text = format!("klog.dir.max.bytes applies, but is not stored for later runs: {e}");
+            report.add(FindingKind::Config, (&dir.path, None), text);
+        }
+        Err(e) => dir.fail(e, report),
+        Ok(()) => {}
+    }
 }
 
 fn create_checkpoints(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
@@ -219,7 +233,7 @@ pub(crate) fn count_files(
     limit: Option<u64>,
 ) -> Result<Arc<Space>> {
     let space = Spaces::default().add(dir);
-    let rules = dir_rules(&**fs, dir, DirRules::default())?;
+    let rules = dir_rules(&**fs, dir, false)?;
     space.open(fs, SpaceOptions { limit, rules }, |entry| {
         is_stored_by_klog(entry) || entry.name == journal::FILE
     })?;
@@ -234,7 +248,13 @@ fn is_stored_by_klog(entry: &DirEntry) -> bool {
     let name = entry.name.to_string_lossy();
     let name = name.strip_suffix(".tmp").unwrap_or(&name);
     name.ends_with("-checkpoint")
-        || [meta_properties::FILE, marker::FILE, store_file::FILE].contains(&name)
+        || [
+            meta_properties::FILE,
+            marker::FILE,
+            store_file::FILE,
+            dir_limit::FILE,
+        ]
+        .contains(&name)
 }
 
 /// Returns the failure of the first directory if all are offline.

@@ -178,7 +178,7 @@ impl Manager {
         let erase = || self.compaction.erase(log, is_erased, pass, batch_bytes_max);
         let erased = self.compaction.after_others(log, None, erase)?;
         // A store must no longer count the erased offsets as records.
-        if log.config().rules.may_have_gaps && erased.records > 0 && pass != Pass::DryRun {
+        if log.config().may_have_gaps() && erased.records > 0 && pass != Pass::DryRun {
             self.note_gaps(log)?;
         }
         Ok(erased)

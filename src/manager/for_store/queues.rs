@@ -128,7 +128,7 @@ pub(in crate::manager) struct Queues {
 
 fn is_compacted(log: &Log) -> bool {
     let config = log.config();
-    config.rules.compacts_finished_records
+    config.rules.deletes_when_consumed
         && config.deletion.is_managed
         && config.forbids_deletion().is_none()
 }
@@ -371,7 +371,7 @@ impl Queues {
         offsets: Range<Offset>,
     ) -> Result<u64> {
         let distance = |range: Range<Offset>| u64::try_from(range.end - range.start).unwrap_or(0);
-        if !log.config().rules.may_have_gaps {
+        if !log.config().may_have_gaps() {
             return Ok(distance(offsets));
         }
         let compacted = self.dirs.cleaner_offset(log)?;

@@ -9,14 +9,16 @@ use crate::format::store_file::FILE;
 use crate::io::{FileSystem, exists};
 use crate::log::StrictRecovery;
 
-/// The rules of a log directory. One that is not marked as a store gets `unmarked`.
+/// The rules of a log directory. `is_stores` says that a store opens it, which needs its rules before it has written `klog.store`.
 pub(in crate::manager) fn dir_rules(
     fs: &dyn FileSystem,
     dir: &Path,
-    unmarked: DirRules,
+    is_stores: bool,
 ) -> Result<DirRules> {
-    let is_marked = exists(fs, &dir.join(FILE))?;
-    Ok(if is_marked { DirRules::STORE } else { unmarked })
+    if exists(fs, &dir.join(FILE))? || is_stores {
+        return Ok(DirRules::STORE);
+    }
+    Ok(DirRules::default())
 }
 
 /// A store recovers strictly. So does another owner of its directory, unless it states `klog.on.corruption` or a broker has run there.

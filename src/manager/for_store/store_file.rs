@@ -13,11 +13,6 @@ use crate::log::{DirHealth, Log};
 use crate::manager::context::Context;
 use crate::manager::registry::Registry;
 
-/// The size limit in the directory's `klog.store`, if it has both.
-pub(crate) fn read_stored_limit(fs: &dyn FileSystem, dir: &Path) -> Result<Option<u64>> {
-    read_store_file(fs, dir).map(|file| file.max_bytes)
-}
-
 /// The directory's `klog.store`. A missing one is empty.
 pub(crate) fn read_store_file(fs: &dyn FileSystem, dir: &Path) -> Result<StoreFile> {
     let path = dir.join(FILE);

@@ -22,7 +22,7 @@ use crate::io::{FileSystem, OpenMode, borrowing_reserve, exists};
 use crate::log::{Cursor, Log, SharedTruncations, WriteDurability, group_files};
 use crate::manager::dirs::has_moved;
 use crate::sorted::SortedMap;
-use crate::types::{Offset, TopicPartition};
+use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// How long a claim waits for the lock. The owner holds it while it corrects the offset, and a killed consumer until it has exited.
 const LOCK_WAIT_MS: i64 = 500;
@@ -151,7 +151,7 @@ impl Groups {
         self.with_file(consumer, claim, log, group, |file| {
             // This commit must precede a Kafka client's, even if the broker's clock was ahead.
             let earliest = self.store.lock().foreign_commit_time(log, group);
-            let time = earliest.map_or(log.now(), |earliest| earliest.max(log.now()));
+            let time = log.commit_time().max(earliest.unwrap_or(TimestampMs::NONE));
             file.commit(stored, identity.clone(), time, durability)?;
             let versions = log.watch_files(AsOf::Now);
             if file.is_unchanged(versions) {

@@ -139,6 +139,16 @@ impl Groups {
         state.logged_position(log, group)
     }
 
+    /// When the group's position was committed, if it has one.
+    pub(super) fn commit_time(&self, log: &Log, group: &str) -> Result<Option<TimestampMs>> {
+        self.store.lock().commit_time(log, group)
+    }
+
+    /// Whether this manager owns the directories, or is a consumer.
+    pub(super) fn can_commit(&self) -> bool {
+        self.consumer.get().is_some() || self.context.check_owned().is_ok()
+    }
+
     pub(super) fn list(&self, group: Option<&str>) -> Result<Vec<GroupOffset>> {
         self.check_can_list()?;
         let logs = self.registry.logs();

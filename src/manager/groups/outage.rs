@@ -15,7 +15,7 @@ use crate::log::{Log, WriteDurability, group_files};
 use crate::manager::History;
 use crate::manager::dirs::LogDir;
 use crate::manager::topics::stored_log_id;
-use crate::types::{Offset, TopicPartition};
+use crate::types::{Offset, TimestampMs, TopicPartition};
 
 impl Groups {
     /// Returns the offline directory that may hold the offsets log, if the manager has none.
@@ -146,7 +146,7 @@ impl Groups {
         })?;
         // This commit must precede a Kafka client's, even if the broker's clock was ahead.
         let earliest = state.foreign_commit_time(log, group);
-        let time = earliest.map_or(log.now(), |earliest| earliest.max(log.now()));
+        let time = log.commit_time().max(earliest.unwrap_or(TimestampMs::NONE));
         file.commit(offset, identity, time, durability)?;
         // Reading the file adds it to the space that the directory uses.
         state.files().read(log, group).map(drop)

@@ -395,7 +395,7 @@ impl Shard {
         Ok(Change::Set(Commit {
             offset,
             metadata,
-            time: log.now(),
+            time: log.commit_time(),
             topic_id: None,
         }))
     }

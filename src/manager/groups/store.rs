@@ -344,6 +344,20 @@ impl State {
         Ok(Some(safe))
     }
 
+    /// The time of the commit from which a group has its position.
+    pub(super) fn commit_time(&mut self, log: &Log, group: &str) -> Result<Option<TimestampMs>> {
+        if let Some((position, slot)) = self.file_position(log, group)? {
+            return Ok(position.and(Some(slot.time)));
+        }
+        if self.logged_position(log, group)?.is_none() {
+            return Ok(None);
+        }
+        let (_, shard) = self.home(group)?;
+        Ok(shard
+            .get(log.partition(), group)
+            .map(|entry| entry.commit.time))
+    }
+
     /// The time of a group's entry, if its writer knows nothing of group files. An unreadable offsets log has no entry.
     pub(super) fn foreign_commit_time(&mut self, log: &Log, group: &str) -> Option<TimestampMs> {
         if self.is_empty() {

@@ -124,7 +124,7 @@ impl Lifecycle {
         self.on_roll.forget(partition);
         let is_topic_deleted = self.topics.delete_partition(partition);
         if is_topic_deleted {
-            self.unattended.forget_topic(&partition.topic);
+            self.limit_warnings.forget_topic(&partition.topic);
         }
     }
 

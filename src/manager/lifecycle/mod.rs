@@ -15,11 +15,11 @@ use super::cleaning::Cleaning;
 use super::context::Context;
 use super::dirs::{Dirs, LogDir, ensure_any_online, load_options};
 use super::groups::Groups;
+use super::limit_warnings::LimitWarnings;
 use super::on_roll::OnRoll;
 use super::registry::Registry;
 use super::report::{Report, log_in};
 use super::topics::Topics;
-use super::unattended::Unattended;
 use super::{Access, LowerParts, ManagerOptions};
 use crate::error::Result;
 use crate::io::thread;
@@ -39,7 +39,7 @@ pub(super) struct Lifecycle {
     registry: Arc<Registry>,
     dirs: Arc<Dirs>,
     cleaning: Arc<Cleaning>,
-    unattended: Arc<Unattended>,
+    limit_warnings: Arc<LimitWarnings>,
     on_roll: Arc<OnRoll>,
     topics: Arc<Topics>,
     groups: Arc<Groups>,
@@ -61,7 +61,7 @@ impl Lifecycle {
             registry: Arc::clone(&lower.registry),
             dirs: Arc::clone(&lower.dirs),
             cleaning: Arc::clone(&lower.cleaning),
-            unattended: Arc::clone(&lower.unattended),
+            limit_warnings: Arc::clone(&lower.limit_warnings),
             on_roll: Arc::clone(&lower.on_roll),
             topics: Arc::clone(topics),
             groups: Arc::clone(groups),
@@ -87,7 +87,6 @@ impl Lifecycle {
                     text,
                 );
             }
-            self.topics.hold_replica(&log);
             self.on_roll.admit(&log, true);
             self.topics.admit_loaded(&log, report);
             if let Some(text) = self.dirs.trim_as_marked(&log) {
@@ -101,17 +100,17 @@ impl Lifecycle {
     /// Prepares a log to be served after startup. The caller has locked the current logs for an update.
     fn admit(&self, log: &Arc<Log>) {
         self.link(log);
-        self.topics.hold_replica(log);
         self.on_roll.admit(log, log.size_bytes() > 0);
         self.topics.admit(log);
     }
 
-    /// Connects a log to the committed offsets and, if it is read-only, to its owner's directories.
+    /// Connects a log to the committed offsets and, if it is read-only, to its owner's directories. A replica gets its high watermark.
     fn link(&self, log: &Arc<Log>) {
         if let Some(refresher) = &self.refresher {
             refresher.link(log);
         }
         self.groups.link(log);
+        self.topics.hold_replica(log);
     }
 
     /// Loads an existing log after startup. Another process may have written to it, so it is recovered as after a crash.

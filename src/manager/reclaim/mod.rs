@@ -262,9 +262,6 @@ impl Reclaim {
         memory: &mut Memory,
     ) -> Option<(State, Option<Usage>)> {
         call.budget = call.usage().map(|usage| usage.budget);
-        let shrinking = call
-            .dir()
-            .filter(|dir| dir.health().rules().shrinks_journal);
         let state = State {
             logs: logs
                 .iter()
@@ -272,7 +269,7 @@ impl Reclaim {
                 .collect(),
             has_future,
             is_rewriting: false,
-            journal_bytes: shrinking.map_or(0, |dir| dir.health().journal().len()),
+            journal_bytes: call.dir().map_or(0, |dir| dir.health().journal().len()),
             has_losses: call.has_losses(),
         };
         let usage = call.usage();
@@ -291,7 +288,7 @@ impl Reclaim {
         if let Some(budget) = call.budget.filter(|_| !call.may_split) {
             state.forbid_splits_up_to(budget.segment_bytes());
         }
-        if log.config().rules.compacts_finished_records {
+        if log.config().rules.deletes_when_consumed {
             let garbage = state
                 .sparse
                 .iter()
@@ -351,7 +348,7 @@ impl Reclaim {
             return Ok(());
         }
         let has_limit = is_own || log.budget().is_some() || config.rules.frees_space_on_full_disk;
-        if has_limit || broker.retention_on_roll {
+        if has_limit || self.on_roll.follows_rule_of(log) {
             survey.find_expired()?;
         }
         if has_limit {
@@ -377,7 +374,7 @@ impl Reclaim {
             };
             let is_overdue = matches!(call.shortage, Shortage::Headroom(_))
                 || bytes > clean * 3 / 2 + budget.obsolete_commit_bytes()
-                || (log.dir_health().rules().compacts_offsets_early && has_changed());
+                || has_changed();
             if is_overdue && !self.cleaning.is_uncleanable(partition) {
                 survey.find_table(memory)?;
             }

@@ -194,8 +194,7 @@ impl Reclaim {
         Ok(self.compaction.preview(log)?.is_some_and(|pass| {
             let stats = pass.stats;
             // The files of the roll are deleted again with the last tombstone.
-            let is_emptied = log.config().rules.rolls_to_drop_tombstones
-                && log.config().delete_retention_ms == 0
+            let is_emptied = log.config().delete_retention_ms == 0
                 && stats.kept_records() == stats.records(Fate::KeepTombstone);
             // The estimate takes a tombstone to be as large as a value, which would make each few of them pay for a roll.
             let is_paid = || {

@@ -176,7 +176,7 @@ impl<'a> Survey<'a> {
         if self.deletes() && first.end <= self.log.high_watermark() {
             let rules = &self.config.deletion;
             if let Some(ms) = self.config.retention_ms.filter(|_| {
-                rules.age.is_none() && (self.hold.is_none() || self.config.rules.expires_unconsumed)
+                rules.age.is_none() && (self.hold.is_none() || self.config.rules.has_strict_max_age)
             }) {
                 let young = self.first_younger(ms)?.unwrap_or(Offset::MAX);
                 let kept_from = young.min(self.log.first_dead_job());

@@ -11,8 +11,8 @@
 //!    back.
 //! 5. The files are renamed to `.deleted` and leave the segment list. They are removed after `file.delete.delay.ms`.
 //!
-//! Steps 3 and 5 each hold the flush lock and the append lock; step 4 holds neither. On a full disk, and for
-//! `klog.retention.on.roll`, segments are instead removed directly, oldest first.
+//! Steps 3 and 5 each hold the flush lock and the append lock; step 4 holds neither. On a full disk, and in an
+//! appending thread, segments are instead removed directly, oldest first.
 
 mod full_disk;
 mod truncate;
@@ -26,8 +26,8 @@ use super::cleaning::{Cleaning, Paused, Work};
 use super::context::Context;
 use super::dirs::Dirs;
 use super::groups::Groups;
+use super::limit_warnings::LimitWarnings;
 use super::registry::{Registry, for_each};
-use super::unattended::{Unattended, Upkeep};
 use crate::config::LogConfig;
 use crate::error::Result;
 use crate::log::{Deleted, Log, Urgency};
@@ -70,7 +70,7 @@ pub(super) struct Retention {
     registry: Arc<Registry>,
     dirs: Arc<Dirs>,
     cleaning: Arc<Cleaning>,
-    unattended: Arc<Unattended>,
+    limit_warnings: Arc<LimitWarnings>,
     groups: Arc<Groups>,
 }
 
@@ -81,7 +81,7 @@ impl Retention {
             registry: Arc::clone(&lower.registry),
             dirs: Arc::clone(&lower.dirs),
             cleaning: Arc::clone(&lower.cleaning),
-            unattended: Arc::clone(&lower.unattended),
+            limit_warnings: Arc::clone(&lower.limit_warnings),
             groups: Arc::clone(groups),
         }
     }
@@ -91,7 +91,6 @@ impl Retention {
         self.context.check_open()?;
         if pass == Pass::Apply {
             self.context.check_owned()?;
-            self.unattended.note_pass(Upkeep::Retention);
         }
         self.retain_in_background(&self.registry.logs(), pass, |log| {
             let config = log.config();
@@ -141,9 +140,6 @@ impl Retention {
     /// Applies the limits of each log, whether it is managed or not. Aborts a cleaner pass on it. Returns the outcomes in the
     /// order of `logs`.
     pub(super) fn retain_named(&self, logs: &[Arc<Log>], pass: Pass) -> Vec<Result<Retained>> {
-        if pass == Pass::Apply {
-            self.unattended.note_pass(Upkeep::Retention);
-        }
         let outcomes = self.retain_each(logs, pass, |log| {
             let paused = self.cleaning.hold(log.partition())?;
             Ok(Some((log.config(), paused)))
@@ -166,7 +162,6 @@ impl Retention {
                 Ok(None) => continue,
                 Ok(Some((config, _guard))) if pass == Pass::DryRun => preview(log, &config),
                 Ok(Some((config, guard))) => {
-                    self.unattended.note(Upkeep::Retention);
                     let begun = log.spilling(|| log.begin_retention_under(&config));
                     if matches!(begun, Ok(true)) {
                         raised.push((index, log, config, guard));
@@ -218,7 +213,7 @@ impl Retention {
         if deleted.segments > 0 {
             self.cleaning.segments_deleted(log.partition());
         }
-        self.unattended.check_limits(log);
+        self.limit_warnings.check_limits(log);
         Ok(retained(log, deleted, log.start_offset()))
     }
 }

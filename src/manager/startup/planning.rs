@@ -177,11 +177,6 @@ pub(super) fn read_topics(
     for topic in config.topics() {
         topics.accept_passed(topic, config)?;
     }
-    if options.access == Access::Own && config.is_owners() {
-        for topic in topics.names() {
-            topics.store_defaults(&topic, config)?;
-        }
-    }
     for job in &mut *jobs {
         job.options.config = topics.config(&job.partition, config);
     }

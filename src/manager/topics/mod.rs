@@ -18,15 +18,13 @@ use super::on_roll::OnRoll;
 use super::registry::Registry;
 use super::report::{Report, log_in};
 use super::{Access, LowerParts, ManagerOptions};
-use crate::config::{
-    LogConfig, Provenance, Purpose, Resolved, Suspension, TopicOverrides, TopicSettings,
-};
+use crate::config::{LogConfig, Provenance, Purpose, Resolved, TopicOverrides, TopicSettings};
 use crate::error::Result;
 use crate::format::uuid::Uuid;
 use crate::io::sync::Mutex;
 use crate::log::{Event, EventKind, FindingKind, Log};
 use crate::sorted::SortedSet;
-use crate::types::TopicPartition;
+use crate::types::{Offset, TopicPartition};
 
 pub(super) use broker::BrokerOffsets;
 pub use broker::BrokerTopic;
@@ -112,9 +110,6 @@ impl Topics {
             self.warn_once(partition, &problem);
         }
         topics.accept_passed(&partition.topic, &config)?;
-        if self.context.access() == Access::Own && config.is_owners() {
-            topics.store_defaults(&partition.topic, &config)?;
-        }
         Ok(topics.config(partition, &config))
     }
 
@@ -129,12 +124,12 @@ impl Topics {
     ) -> Result<Log> {
         let (mut topics, config) = (self.stored.lock(), self.config());
         let initial = self.initial_settings(&partition.topic, overrides);
-        let content = topics.create(partition, topic_id, is_replica, initial, &config)?;
+        let content = topics.create(partition, topic_id, is_replica, initial)?;
         create(topics.config(partition, &config), content)
     }
 
     /// The settings of a new topic. Each configuration that this run has passed replaces the one before it, as it would for an existing
-    /// topic. So what the last one omits is protected from the first run on.
+    /// topic. So the first run keeps the same records as the later ones.
     fn initial_settings(&self, topic: &str, last: Option<&TopicOverrides>) -> TopicSettings {
         let config = self.config();
         let at_open = self.config_at_open.overrides_for(topic);
@@ -149,13 +144,22 @@ impl Topics {
         settings
     }
 
-    /// Checks the overrides that a program has passed for `topic`, and returns them as this manager reads them.
-    pub(super) fn accept(&self, topic: &str, passed: &TopicOverrides) -> Result<TopicOverrides> {
-        let accepted = self.config().accept(topic, passed)?;
-        for warning in accepted.warnings() {
+    /// Publishes the warnings of the overrides that a program has passed for `topic`.
+    pub(super) fn warn_of_passed(&self, topic: &str, passed: &TopicOverrides) {
+        for warning in passed.warnings() {
             self.warn_of_topic(topic, None, &format!("topic {topic}: {warning}"));
         }
-        Ok(accepted)
+    }
+
+    /// Durably records that compaction is about to remove tombstones up to `last_offset`. `log/api/tombstones.rs` has the rule.
+    pub(super) fn note_removed_tombstones(&self, log: &Log, last_offset: Offset) -> Result<()> {
+        if !log.reports_removed_tombstones() {
+            return Ok(());
+        }
+        let mut topics = self.stored.lock();
+        let removed = topics.note_removed_tombstones(log.partition(), last_offset, log.now());
+        log.remember_removed_tombstones(removed);
+        self.store_settings(&mut topics, log)
     }
 
     /// Forgets a partition that could not be created, or that its owner has deleted. Passed overrides stay.
@@ -214,7 +218,7 @@ impl Topics {
     fn warn_about_losses(&self, log: &Log) {
         let rules = log.config().rules;
         if let Some(text) = log.loss_at_load()
-            && rules.keeps_manifest
+            && !rules.follows_kafka
             && !rules.leaves_warnings_to_store
             && self.config().is_owners()
         {
@@ -232,7 +236,7 @@ impl Topics {
         log.set_config(topics.config(log.partition(), &self.config()));
         // The log's next flush tries again, and returns the error.
         let _ = self.store_settings(&mut topics, log);
-        self.warn_about(log);
+        self.warn_about_limits(log);
         self.warn_about_losses(log);
     }
 
@@ -253,36 +257,26 @@ impl Topics {
     }
 
     /// Publishes the warnings for a configuration that the log was just given.
-    fn warn_about(&self, log: &Log) {
-        if let Some(text) = protection(&log.config()) {
-            self.warn_once(log.partition(), &text);
-        }
-        self.warn_about_limits(log);
-    }
-
     fn warn_about_limits(&self, log: &Log) {
-        self.warn_about_kept_groups(log);
-        let config = log.config();
-        if config.deletion.age.is_none() {
-            self.warn_about_built_in_age(log);
-        }
-        if let Some(why @ Suspension::AwaitsRetentionMs) = config.deletion.age
-            && self.context.access() == Access::Own
-        {
-            let text = format!("Kafka's default retention of 7 days is suspended: {why}");
-            self.warn_once(log.partition(), &text);
-        }
-        if let Some(text) = config.size_limit_warning() {
+        self.warn_about_kept_keys(log);
+        for text in log.config().limit_warnings() {
             self.warn_once(log.partition(), &text);
         }
     }
 
-    fn warn_about_kept_groups(&self, log: &Log) {
-        let passed = self
-            .config()
-            .overrides_for(&log.partition().topic)
-            .and_then(TopicOverrides::retention_groups);
+    /// Warns of the stored overrides that stay although the program's replacement omits them.
+    fn warn_about_kept_keys(&self, log: &Log) {
+        let config = self.config();
+        let passed = config.overrides_for(&log.partition().topic);
         let (Some(passed), Access::Own) = (passed, self.context.access()) else {
+            return;
+        };
+        if config.purpose() == Purpose::Program {
+            for text in log.config().lifted_limit_warnings(passed) {
+                self.warn_once(log.partition(), &text);
+            }
+        }
+        let Some(passed) = passed.retention_groups() else {
             return;
         };
         for group in log
@@ -296,16 +290,6 @@ impl Topics {
                  or release its records by altering the topic's configuration (`klog config --set`)"
             );
             self.warn_once(log.partition(), &text);
-        }
-    }
-
-    pub(super) fn warn_about_built_in_age(&self, log: &Log) {
-        if self.context.access() == Access::Own && log.config().has_built_in_age() {
-            self.warn_once(
-                log.partition(),
-                "no retention.ms is stated for this topic, so Kafka's default deletes records after 7 days; set \
-                 retention.ms=-1 to keep them",
-            );
         }
     }
 
@@ -334,18 +318,11 @@ impl Topics {
     }
 }
 
-/// The warning for a log that is unmanaged or protected.
+/// The warning for a log that is unmanaged.
 pub(super) fn unmanaged_warning(config: &LogConfig) -> Option<String> {
     match config.forbids_deletion() {
         Some(why) => Some(format!("unmanaged: {why}")),
-        None if config.deletion.is_managed => protection(config),
+        None if config.deletion.is_managed => None,
         None => Some("unmanaged: retention and compaction skip this log until its topic is given a configuration".to_owned()),
     }
-}
-
-fn protection(config: &LogConfig) -> Option<String> {
-    let why = Suspension::Protected;
-    [config.deletion.age, config.deletion.size]
-        .contains(&Some(why))
-        .then(|| format!("protected from inherited retention limits: {why}"))
 }

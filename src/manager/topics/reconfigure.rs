@@ -21,10 +21,8 @@ impl Topics {
         self.reconfigure(None, |topics, logs| {
             let before = self.config();
             let after = Arc::new(before.with_changes(changes)?);
-            if !after.broker.is_application() {
-                for warning in changes.warnings() {
-                    self.warn_of_topic("", None, &warning.to_string());
-                }
+            for warning in changes.warnings() {
+                self.warn_of_topic("", None, &warning.to_string());
             }
             after.broker.check_dirs(&self.given_dirs)?;
             self.config.store(Arc::clone(&after));
@@ -41,14 +39,11 @@ impl Topics {
     }
 
     pub(crate) fn set_topic_config(&self, topic: &str, overrides: &TopicOverrides) -> Result<()> {
-        let overrides = &self.accept(topic, overrides)?;
+        self.warn_of_passed(topic, overrides);
         // Programs pass the same overrides for every partition that they open.
         {
             let _no_change_is_half_done = self.block_changes();
-            let is_same = |earlier: &TopicOverrides| {
-                earlier == overrides && earlier.has_skipped_lines() == overrides.has_skipped_lines()
-            };
-            if self.config().overrides_for(topic).is_some_and(is_same) {
+            if self.config().overrides_for(topic) == Some(overrides) {
                 return self.context.check_open();
             }
         }
@@ -64,7 +59,7 @@ impl Topics {
             self.config.store(Arc::new(after));
             self.apply_config(topics, partitions_of(logs, topic));
             if let Some(log) = partitions_of(logs, topic).next() {
-                self.warn_about_kept_groups(log);
+                self.warn_about_kept_keys(log);
             }
             Ok(())
         })
@@ -77,7 +72,7 @@ impl Topics {
         set: &TopicOverrides,
         delete: &[&str],
     ) -> Result<()> {
-        let set = &self.accept(topic, set)?;
+        self.warn_of_passed(topic, set);
         self.reconfigure_topic(topic, |topics, logs| {
             self.context.check_owned()?;
             let config = self.config();
@@ -101,7 +96,7 @@ impl Topics {
             let settings = settings.altered(set, delete)?;
             let after = config.with_topic(topic, &settings.overrides)?;
             self.restate(topics, logs, topic, settings)?;
-            // A topic that was passed no configuration stays so, and the built-in retention does not reach it.
+            // A topic that was passed no configuration stays so, because passing one makes a log that was found on disk inherit limits.
             if config.purpose() == Purpose::Program && config.overrides_for(topic).is_some() {
                 self.config.store(Arc::new(after));
             }
@@ -227,12 +222,6 @@ impl Topics {
         topic: &str,
         settings: TopicSettings,
     ) -> Result<()> {
-        let config = self.config();
-        let settings = if config.is_owners() {
-            topics.with_defaults(topic, settings, &config)
-        } else {
-            settings
-        };
         let Some(known) = topics.get_mut(topic) else {
             return Ok(());
         };
@@ -293,7 +282,7 @@ impl Topics {
                 future.set_config(Arc::clone(&effective));
             }
             log.set_config(effective);
-            self.warn_about(log);
+            self.warn_about_limits(log);
         }
     }
 }

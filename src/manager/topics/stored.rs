@@ -12,13 +12,13 @@ use crate::config::{
     LogConfig, LogFacts, Provenance, Purpose, Resolved, TopicOverrides, TopicSettings,
 };
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::log_properties::{self, FILE, LogProperties, StoredTopic};
+use crate::format::log_properties::{self, FILE, LogProperties, RemovedTombstones, StoredTopic};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::io::FileSystem;
 use crate::log::PropertiesFile;
 use crate::sorted::SortedMap;
-use crate::types::TopicPartition;
+use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// The random id of the log in `partition_dir`, or `None` if klog did not create the log.
 pub fn stored_log_id(fs: &dyn FileSystem, partition_dir: &Path) -> Result<Option<Uuid>> {
@@ -55,8 +55,20 @@ pub(super) struct Topic {
 struct Member {
     log_id: Option<Uuid>,
     is_replica: bool,
+    removed_tombstones: Option<RemovedTombstones>,
     topic_id: Option<Uuid>,
     file: FileState,
+}
+
+impl Member {
+    fn file_content(&self, topic: Option<&StoredTopic>) -> Vec<u8> {
+        log_properties::write(&LogProperties {
+            log_id: self.log_id,
+            is_replica: self.is_replica,
+            removed_tombstones: self.removed_tombstones,
+            topic: topic.cloned(),
+        })
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -74,7 +86,7 @@ fn placeholder() -> StoredTopic {
     StoredTopic {
         id: Uuid::ZERO,
         revision: 0,
-        settings: TopicSettings::protected(&TopicOverrides::default()),
+        settings: TopicSettings::lost(),
     }
 }
 
@@ -87,8 +99,6 @@ impl Topic {
     fn merge(&mut self, found: StoredTopic) {
         match &self.stored {
             _ if self.has_conflict => {}
-            Some(known) if found.is_older_copy_of(known) => {}
-            Some(known) if known.is_older_copy_of(&found) => self.stored = Some(found),
             Some(known)
                 if known.revision.min(found.revision) > 0
                     && known.settings != found.settings
@@ -108,12 +118,6 @@ impl Topic {
             .is_some_and(|stored| stored.revision == 0)
     }
 
-    /// Whether all files are readable and agree.
-    fn is_known(&self) -> bool {
-        let is_unreadable = |member: &Member| matches!(member.file, FileState::Unreadable(_));
-        !self.has_conflict && !self.is_lost() && !self.members.values().any(is_unreadable)
-    }
-
     pub(super) fn settings(&self) -> TopicSettings {
         self.stored
             .as_ref()
@@ -123,9 +127,6 @@ impl Topic {
 
     /// The settings after a replacement of all overrides.
     pub(super) fn replaced(&self, overrides: &TopicOverrides, config: &Resolved) -> TopicSettings {
-        if self.is_lost() {
-            return TopicSettings::protected(overrides);
-        }
         self.settings().replaced(overrides, &config.topic_defaults)
     }
 
@@ -185,8 +186,8 @@ impl StoredTopics {
     pub(crate) fn read(&mut self, fs: &dyn FileSystem, partition: &TopicPartition, dir: &Path) {
         let lost = |log_id| LogProperties {
             log_id,
-            is_replica: false,
             topic: Some(placeholder()),
+            ..LogProperties::default()
         };
         let unreadable = |e: Error, log_id| {
             let error = e.context(format_args!("cannot use {}", dir.join(FILE).display()));
@@ -218,6 +219,7 @@ impl StoredTopics {
         let member = Member {
             log_id: properties.log_id,
             is_replica: properties.is_replica,
+            removed_tombstones: properties.removed_tombstones,
             topic_id: self.broker.topic_id(fs, dir),
             file,
         };
@@ -261,7 +263,6 @@ impl StoredTopics {
         topic_id: Option<Uuid>,
         is_replica: bool,
         initial: TopicSettings,
-        config: &Resolved,
     ) -> Result<Vec<u8>> {
         let log_id = Some(Uuid::random()?);
         let topic = self.by_name.entry(partition.topic.to_string()).or_default();
@@ -278,74 +279,19 @@ impl StoredTopics {
             );
             return Err(Error::new(ErrorKind::InvalidPartitions, text));
         }
-        let is_first = topic.members.is_empty();
-        if is_first {
+        if topic.members.is_empty() {
             topic.restate(initial)?;
         }
         let member = Member {
             log_id,
             is_replica,
+            removed_tombstones: None,
             topic_id,
-            file: FileState::Stale,
+            file: FileState::Holds(version(topic.stored.as_ref())),
         };
+        let content = member.file_content(topic.stored.as_ref());
         topic.members.insert(partition.partition, member);
-        // A command's configuration is stored only for a new topic.
-        if is_first || config.is_owners() {
-            self.store_defaults(&partition.topic, config)?;
-        }
-        let topic = self.by_name.entry(partition.topic.to_string()).or_default();
-        if let Some(member) = topic.members.get_mut(&partition.partition) {
-            member.file = FileState::Holds(version(topic.stored.as_ref()));
-        }
-        Ok(log_properties::write(&LogProperties {
-            log_id,
-            is_replica,
-            topic: topic.stored.clone(),
-        }))
-    }
-
-    pub(crate) fn names(&self) -> Vec<String> {
-        self.by_name.keys().cloned().collect()
-    }
-
-    /// Returns `settings` with `klog.defaults` of this run, if the topic stores that. A broker's topic does not, nor does one that was
-    /// found on disk and has no settings.
-    pub(super) fn with_defaults(
-        &self,
-        name: &str,
-        settings: TopicSettings,
-        config: &Resolved,
-    ) -> TopicSettings {
-        let mut chosen = settings.clone();
-        config.choose_defaults(name, &mut chosen);
-        // This runs for each new partition, so it must not usually visit the others.
-        if chosen == settings {
-            return settings;
-        }
-        let mut is_klogs = settings != TopicSettings::default();
-        let topic = self.by_name.get(name);
-        for member in topic.iter().flat_map(|topic| topic.members.values()) {
-            let is_created = member.log_id.is_some();
-            let provenance = self.broker.provenance(name, member.topic_id, is_created);
-            if provenance.is_brokers() {
-                return settings;
-            }
-            is_klogs |= is_created;
-        }
-        if is_klogs { chosen } else { settings }
-    }
-
-    /// Adds `klog.defaults` of this run to a topic's settings, in memory. Settings that are not fully known stay as they are, because
-    /// only a stated configuration may replace those.
-    pub(crate) fn store_defaults(&mut self, name: &str, config: &Resolved) -> Result<()> {
-        let Some(before) = self.by_name.get(name).map(Topic::settings) else {
-            return Ok(());
-        };
-        let settings = self.with_defaults(name, before.clone(), config);
-        match self.get_mut(name) {
-            Some(topic) if settings != before && topic.is_known() => topic.restate(settings),
-            _ => Ok(()),
-        }
+        Ok(content)
     }
 
     pub(super) fn is_replica(&self, partition: &TopicPartition) -> bool {
@@ -366,6 +312,30 @@ impl StoredTopics {
             }
             member.is_replica = is_replica;
         }
+    }
+
+    /// Records that compaction is about to remove tombstones up to `last_offset`. Returns what the log's file must say from now on.
+    pub(super) fn note_removed_tombstones(
+        &mut self,
+        partition: &TopicPartition,
+        last_offset: Offset,
+        now: TimestampMs,
+    ) -> Option<RemovedTombstones> {
+        let topic = self.get_mut(&partition.topic)?;
+        let member = topic.members.get_mut(&partition.partition)?;
+        let mut removed = RemovedTombstones {
+            last_offset,
+            time: now,
+        };
+        if let Some(earlier) = member.removed_tombstones {
+            removed.last_offset = last_offset.max(earlier.last_offset);
+            removed.time = now.max(earlier.first_later_time());
+        }
+        member.removed_tombstones = Some(removed);
+        if matches!(member.file, FileState::Holds(_)) {
+            member.file = FileState::Stale;
+        }
+        Some(removed)
     }
 
     /// Removes a partition. Returns whether it was the topic's last.
@@ -466,18 +436,8 @@ impl StoredTopics {
         if matches!(member.file, FileState::Holds(held) if held == current || is_lost) {
             return None;
         }
-        // A file would make a log that was found on disk a managed one for klog 0.7.0.
-        let has_no_file = member.log_id.is_none() && matches!(member.file, FileState::Holds(None));
-        let stored = topic.stored.as_ref();
-        if has_no_file && stored.is_some_and(|stored| stored.settings.has_only_defaults()) {
-            return None;
-        }
         member.file = FileState::Holds(current);
-        Some(log_properties::write(&LogProperties {
-            log_id: member.log_id,
-            is_replica: member.is_replica,
-            topic: topic.stored.clone(),
-        }))
+        Some(member.file_content(topic.stored.as_ref()))
     }
 
     /// Why a partition's configuration is not fully known, and what follows from that.

@@ -210,9 +210,9 @@ impl Engine {
         let stored = file.as_ref().map(|file| file.max_bytes);
         if limit != Setting::Keep && stored != Some(context.limit()) {
             store_limit(context, context.limit())?;
-        } else if let Some(file) = file.filter(|file| file.identity.is_none()) {
+        } else if file.is_some_and(|file| file.identity.is_none()) {
             // The file marks the directory as a store's, and identifies it. A full disk must not keep consumers out for that.
-            let marked = manager.store_limit(dir, file.max_bytes);
+            let marked = manager.store_limit(dir, context.limit());
             marked.or_else(|e| if e.lacks_space() { Ok(()) } else { Err(e) })?;
         }
         self.grace.start(context);

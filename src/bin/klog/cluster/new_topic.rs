@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use klog::config::{ConfigSource, LogConfig};
+use klog::config::{ConfigEntry, ConfigSet, ConfigSource};
 use klog::log::Log;
 
 use super::topics::{TopicConfig, is_portable};
@@ -26,10 +26,13 @@ pub(crate) fn of_log(log: &Log, defaults: &TopicConfig, follows: bool) -> (Pairs
     let config = log.config();
     let is_from_cluster = log.topic_id().is_some() && config.kind().is_none();
     let limit = |value: &str| value.parse::<u64>().unwrap_or(u64::MAX);
-    let is_copied = |(key, value): &(&str, String)| {
-        let default = defaults
+    let default_of = |key: &str| {
+        defaults
             .get(key)
-            .or_else(|| Some(LogConfig::default().entry(key)?.value));
+            .or_else(|| ConfigSet::topic().get(key).ok()?)
+    };
+    let is_copied = |(key, value): &(&str, String)| {
+        let default = default_of(key);
         let is_lenient = default.is_none_or(|default| limit(value) >= limit(&default));
         match *key {
             "message.timestamp.type" => value == "CreateTime",
@@ -40,9 +43,21 @@ pub(crate) fn of_log(log: &Log, defaults: &TopicConfig, follows: bool) -> (Pairs
             _ => is_from_cluster || !LOCAL.iter().any(|prefix| key.starts_with(prefix)),
         }
     };
+    // The cluster's default must not delete the records of a log that has no such limit.
+    let lifts_default = |entry: &ConfigEntry| {
+        let is_unlimited = entry.value == "-1" && config.cleanup_policy.delete;
+        match entry.key {
+            "retention.ms" => is_unlimited,
+            "retention.bytes" => {
+                is_unlimited && default_of(entry.key).is_some_and(|bytes| bytes != "-1")
+            }
+            _ => false,
+        }
+    };
     let entries = config.entries().into_iter();
     entries
-        .filter(|entry| entry.source == ConfigSource::Topic && is_portable(entry.key))
+        .filter(|entry| entry.source == ConfigSource::Topic || lifts_default(entry))
+        .filter(|entry| is_portable(entry.key))
         // The store sets this for a table's lookups.
         .filter(|entry| entry.key != "index.interval.bytes" || config.kind().is_none())
         .map(|entry| match entry.key {

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use klog::error::Result;
+use klog::error::{Error, Result};
 use klog::inspect::Selection;
 use klog::log::{Finding, FindingKind, Log, TimeTarget};
 use klog::manager::{Adopted, Manager, ManagerOptions};
@@ -27,8 +27,8 @@ Examples:
 /// The broker's partition must be empty. The copy gets the broker's topic id and leader epoch 0. Producer state is
 /// dropped, because the broker assigns the same producer ids to other clients. SRC keeps its log.
 ///
-/// Stop the whole cluster and adopt on every replica. A warning names the other replicas, any retention limit
-/// that would delete the records, and a configuration that does not fit the kind of a store's topic.
+/// Stop the whole cluster and adopt on every replica. Records that the topic's retention would delete at once
+/// are refused. A warning names the other replicas, and a configuration that does not fit the kind of a store's topic.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct AdoptArgs {
@@ -95,6 +95,9 @@ fn apply(
         if let (Ok(from), Ok(to)) = (source.log(partition), broker.log(partition))
             && to.end_offset().0 == 0
         {
+            if let Err(refusal) = check_retention(&from, &to) {
+                return source.close().and(Err(refusal));
+            }
             warn(&from, &to, replicas.as_deref());
         }
         if let (Ok(from), Err(_)) = (source.log(partition), broker.log(partition))
@@ -136,10 +139,6 @@ fn warn(source: &Log, target: &Log, other_replicas: Option<&[i32]>) {
              3. Only then start the brokers."
         );
     }
-    let first = source
-        .offset_for_timestamp(TimeTarget::At(TimestampMs(0)))
-        .ok()
-        .flatten();
     let config = |key: &str| Some(target.config().entry(key)?.value);
     match kinds::compare(source, &partition.topic, config) {
         Some(difference) if difference.loses_records => eprintln!(
@@ -155,17 +154,20 @@ fn warn(source: &Log, target: &Log, other_replicas: Option<&[i32]>) {
         ),
         None => {}
     }
-    if let Some(why) = expiry::exceeded(
-        config,
-        first.map(|record| record.timestamp),
-        source.info().bytes,
-    ) {
-        eprintln!(
-            "klog: warning: the broker will delete records of {partition} within a minute of its start: {why}. Limits from \
-             server.properties are known only with --properties. To keep the records:\n  \
-             1. Start every replica with log.initial.task.delay.ms=3600000, which postpones retention by an hour.\n  \
-             2. Run: {}",
-            expiry::remedy(&partition.topic)
-        );
-    }
+}
+
+/// Fails if the broker's retention would delete some of the records as soon as it starts.
+fn check_retention(source: &Log, target: &Log) -> Result<()> {
+    let partition = target.partition();
+    let first = source.offset_for_timestamp(TimeTarget::At(TimestampMs(0)))?;
+    let oldest = first.map(|record| record.timestamp);
+    let config = |key: &str| Some(target.config().entry(key)?.value);
+    let Some(why) = expiry::exceeded(config, oldest, source.info().bytes) else {
+        return Ok(());
+    };
+    Err(Error::invalid_argument(format!(
+        "cannot adopt {partition}, because the broker would delete records within a minute of its start: {why}. If its \
+         server.properties allows more, pass that with --properties. Otherwise start the cluster, run this, and stop it again: {}",
+        expiry::remedy(&partition.topic)
+    )))
 }

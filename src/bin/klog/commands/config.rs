@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use klog::config::{ConfigEntry, ConfigSet, Resolved, Suspension, TopicOverrides};
+use klog::config::{ConfigEntry, ConfigSet, Purpose, Resolved, Suspension, TopicOverrides};
 use klog::error::{Error, ErrorKind, Result};
 use klog::inspect::Selection;
 use klog::io::{Clock, FileSystem, RealFs, SystemClock};
@@ -28,6 +28,7 @@ const MANUAL: &str = "\
 Output:
   [TOPIC] KEY=VALUE SOURCE [(not applied: REASON)]
   The topics of a store also have store.kind, store.partitions and store.max.bytes.
+  A topic with a replica also has high.watermark=manual.
 
 Examples:
   klog config /var/lib/kafka/data orders --properties server.properties
@@ -57,10 +58,13 @@ pub(crate) struct TopicConfigArgs {
     /// With --kind, give a new topic N partitions [default: 1].
     #[arg(long, value_name = "N", requires = "kind")]
     partitions: Option<u32>,
-    /// Set the size limit of a store, or of all partitions of its TOPIC, e.g. 100M. `none` removes it. Rings then delete
-    /// what does not fit.
+    /// Set the size limit of the directory, or of all partitions of a store's TOPIC, e.g. 100M. `none` removes it. Rings
+    /// then delete what does not fit.
     #[arg(long, value_name = "SIZE", value_parser = parse_limit, allow_negative_numbers = true)]
     max_bytes: Option<Setting>,
+    /// End the time of the topic's logs as replicas: their high watermark follows the log end, so all records are committed.
+    #[arg(long, requires = "topic")]
+    release_high_watermark: bool,
     /// Print one JSON object.
     #[arg(long)]
     json: bool,
@@ -86,6 +90,8 @@ struct TopicConfig {
     entries: Vec<ConfigEntry>,
     /// The kind and the partition count, in a store.
     declared: Option<(TopicKind, u32)>,
+    /// Whether a program moves the high watermark of one of its logs.
+    has_replica: bool,
 }
 
 fn parse_limit(text: &str) -> std::result::Result<Setting, String> {
@@ -137,16 +143,42 @@ fn limit_line(limit: Option<u64>) -> String {
 }
 
 fn set_limit(args: &TopicConfigArgs, limit: Option<u64>) -> Exit {
-    store::change(store::required(&args.dir.dirs(), "--max-bytes")?, |store| {
-        admin::set_limit(store, limit)
-    })?;
+    let dirs = args.dir.dirs();
+    let text = if let Some(dir) = store::dir_of(&dirs) {
+        store::change(dir, |store| admin::set_limit(store, limit))?;
+        limit_line(limit)
+    } else {
+        let bytes = limit.map_or(-1, i128::from).to_string();
+        set_dir_limit(&args.dir.dir, &bytes)?;
+        format!("klog.dir.max.bytes={bytes} DIRECTORY")
+    };
     let line = if args.json {
         json!({ "max_bytes": limit }).to_string()
     } else {
-        limit_line(limit)
+        text
     };
     writeln!(crate::output::terminal::stdout(), "{line}").map_err(|e| output_error(&e))?;
     Ok(std::process::ExitCode::SUCCESS)
+}
+
+/// Stores the limit of directories that are not a store, as any manager does that states it.
+fn set_dir_limit(dir: &Path, bytes: &str) -> Result<()> {
+    let mut set = ConfigSet::broker_for(Purpose::Command);
+    set.set("klog.dir.max.bytes", bytes)?;
+    let options = memory::manager_options(dir, Arc::new(set.resolve()?));
+    let dirs = options.dirs.clone();
+    store::lock(&dirs)?;
+    let manager = Manager::open_for(options, &[])?;
+    config_args::warn(manager.report());
+    store::allow_full_disk(manager.close())?;
+    let wanted = manager.config().broker.dir_max_bytes;
+    for dir in &dirs {
+        if admin::stored_limit(&RealFs, dir)? != wanted {
+            let text = format!("{} has not stored the limit", dir.display());
+            return Err(Error::new(ErrorKind::KafkaStorage, text));
+        }
+    }
+    Ok(())
 }
 
 /// Applies `--set` and `--delete`, then prints the effective configuration.
@@ -159,7 +191,7 @@ fn config(args: &TopicConfigArgs) -> Exit {
     }
     let partitions = partitions_of_topic(args)?;
     let config = config_args::resolve_for_report(&args.dir, partitions.first())?;
-    let alters = !(args.set.is_empty() && args.delete.is_empty());
+    let alters = !(args.set.is_empty() && args.delete.is_empty()) || args.release_high_watermark;
     let (described, findings) = match &args.topic {
         Some(topic) if alters => alter(args, config, topic, &partitions, &set)?,
         _ => look(args, &config, &partitions, |manager| {
@@ -235,11 +267,21 @@ fn alter(
     set: &TopicOverrides,
 ) -> Result<(Described, Vec<Finding>)> {
     let delete: Vec<&str> = args.delete.iter().map(String::as_str).collect();
-    let change = |manager: &Manager| manager.alter_topic_config(topic, set, &delete);
+    let change = |manager: &Manager| {
+        manager.alter_topic_config(topic, set, &delete)?;
+        if args.release_high_watermark {
+            for partition in partitions {
+                manager.release_high_watermark(&manager.log(partition)?)?;
+            }
+        }
+        Ok(())
+    };
     // Tried in memory first, so that a refusal leaves a broker's directory untouched.
     look(args, &config, partitions, change)?;
     let dirs = args.dir.dirs();
-    if let Some(dir) = store::dir_of(&dirs) {
+    if let Some(dir) = store::dir_of(&dirs)
+        && !args.release_high_watermark
+    {
         let keys = set.keys().map(|key| (key.to_owned(), set.get(key)));
         let keys = keys.chain(args.delete.iter().map(|key| (key.clone(), None)));
         store::change(dir, |store| {
@@ -270,7 +312,8 @@ fn describe(args: &TopicConfigArgs, manager: &Manager) -> Described {
         {
             continue;
         }
-        if let Some(first) = described.get(&*partition.topic) {
+        if let Some(first) = described.get_mut(&*partition.topic) {
+            first.has_replica |= log.is_watermark_manual();
             for entry in config
                 .entries()
                 .iter()
@@ -280,7 +323,7 @@ fn describe(args: &TopicConfigArgs, manager: &Manager) -> Described {
             }
             continue;
         }
-        if let Some(warning) = config.size_limit_warning() {
+        for warning in config.limit_warnings() {
             eprintln!("klog: warning: {}: {warning}", partition.topic);
         }
         described.insert(
@@ -288,6 +331,7 @@ fn describe(args: &TopicConfigArgs, manager: &Manager) -> Described {
             TopicConfig {
                 entries: config.entries(),
                 declared: config.kind().zip(config.declared_partitions()),
+                has_replica: log.is_watermark_manual(),
             },
         );
     }
@@ -299,7 +343,18 @@ fn print(args: &TopicConfigArgs, described: &Described, limit: Option<u64>) -> s
     if args.json {
         // One topic at a time, so that thousands of them need little memory.
         write!(out, "{{\"topics\":[")?;
-        for (index, (topic, TopicConfig { entries, declared })) in described.iter().enumerate() {
+        for (
+            index,
+            (
+                topic,
+                TopicConfig {
+                    entries,
+                    declared,
+                    has_replica,
+                },
+            ),
+        ) in described.iter().enumerate()
+        {
             let configs: Vec<Value> = entries.iter().map(to_json).collect();
             let comma = if index == 0 { "" } else { "," };
             let mut object = json!({ "topic": topic, "configs": configs });
@@ -307,12 +362,23 @@ fn print(args: &TopicConfigArgs, described: &Described, limit: Option<u64>) -> s
                 object["store"] =
                     json!({ "kind": kind.name(), "partitions": partitions, "max_bytes": limit });
             }
+            if *has_replica {
+                object["high_watermark"] = json!("manual");
+            }
             write!(out, "{comma}{object}")?;
         }
         writeln!(out, "]}}")?;
         return out.flush();
     }
-    for (topic, TopicConfig { entries, declared }) in described {
+    for (
+        topic,
+        TopicConfig {
+            entries,
+            declared,
+            has_replica,
+        },
+    ) in described
+    {
         let of_store = declared.iter().flat_map(|(kind, partitions)| {
             [
                 format!("store.kind={kind} STORE"),
@@ -320,7 +386,9 @@ fn print(args: &TopicConfigArgs, described: &Described, limit: Option<u64>) -> s
                 limit_line(limit),
             ]
         });
-        for entry in entries.iter().map(ToString::to_string).chain(of_store) {
+        let of_replica = has_replica.then(|| "high.watermark=manual LOG".to_owned());
+        let lines = entries.iter().map(ToString::to_string);
+        for entry in lines.chain(of_store).chain(of_replica) {
             match args.topic {
                 Some(_) => writeln!(out, "{entry}")?,
                 None => writeln!(out, "{topic} {entry}")?,

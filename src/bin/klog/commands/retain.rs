@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use klog::error::Result;
 use klog::inspect::explain_retention;
@@ -58,7 +59,8 @@ impl Verb for RetainArgs {
 
 /// Deletes expired segments and prints a line for each log that was examined. Standard error gets the reasons.
 fn retain(args: &DirArgs, name: Option<&Name>, now_ms: Option<i64>, dry_run: bool) -> Exit {
-    let run = Invocation::new(args, name, now_ms, dry_run)?;
+    let mut run = Invocation::new(args, name, now_ms, dry_run)?;
+    Arc::make_mut(&mut run.config).broker.retains_as_broker = true;
     if let Some(named) = name.filter(|_| !run.has_options()) {
         eprintln!("klog: {}: {NO_OPTIONS}", named.text);
         return Ok(ExitCode::FAILURE);

@@ -43,18 +43,24 @@ pub(crate) fn resolve_for_deletion(
     finish_for(set, &files, &args.dir, OtherNode::Refuse)
 }
 
-/// As [`resolve_for_deletion`] if `klog.retention.on.roll` or `klog.dir.max.bytes` is set, otherwise as [`resolve`].
+/// As [`resolve_for_deletion`], but the stored limits apply without any option.
 pub(crate) fn resolve_for_append(
     args: &DirArgs,
     named: &TopicPartition,
 ) -> Result<Arc<Resolved>, Failure> {
-    let set = ConfigSet::broker_for(Purpose::Command);
+    let mut set = ConfigSet::broker_for(Purpose::Command);
+    // A command that is given no key at all manages no log. This one has its default value.
+    set.set("klog.unmanaged.topics", "ignore")
+        .map_err(Failure::Usage)?;
     let (set, files) = read(set, &args.config, Some(named))?;
-    let config = finish(&set)?;
-    if config.broker.retention_on_roll || config.broker.dir_max_bytes.is_some() {
-        return finish_for(set, &files, &args.dir, OtherNode::Refuse);
-    }
-    Ok(config)
+    let broker = &finish(&set)?.broker;
+    // Without these keys nothing is deleted from a broker's partitions, so the properties of another node do no harm.
+    let other_node = if broker.retention_on_roll == Some(true) || broker.dir_max_bytes.is_some() {
+        OtherNode::Refuse
+    } else {
+        OtherNode::Warn
+    };
+    finish_for(set, &files, &args.dir, other_node)
 }
 
 /// As [`resolve`], for the directories of the broker that adopts a log.

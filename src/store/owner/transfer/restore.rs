@@ -139,7 +139,7 @@ impl<'a> Restore<'a> {
     /// Makes a manager ignore the size limit that an earlier restore has stored for the whole store. A copied table can exceed it
     /// until it is compacted.
     pub fn lift_limit(options: &mut ManagerOptions) {
-        Arc::make_mut(&mut options.config).broker.uses_stored_limit = false;
+        Arc::make_mut(&mut options.config).broker.ignore_dir_limit();
     }
 
     /// Removes the size limit that an earlier restore has declared for the log's topic. [`Self::declare`] sets the limit again.

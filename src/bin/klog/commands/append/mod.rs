@@ -10,6 +10,8 @@ use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
 
 use klog::error::{Error, ErrorKind, Result};
 use klog::log::{FindingKind, Log};
@@ -27,6 +29,9 @@ use args::AppendArgs;
 use input::Input;
 use targets::Targets;
 use writer::{Done, Sink, StorePartition, Upkeep, Writer};
+
+/// How often the command looks for a sync that is due.
+const SYNC_POLL: Duration = Duration::from_millis(50);
 
 impl Verb for AppendArgs {
     fn loads(&self) -> Loads<'_> {
@@ -139,7 +144,6 @@ fn to_logs(
 ) -> std::result::Result<Vec<Done>, Failure> {
     let (partitions, first) = (&targets.partitions, &targets.partitions[0]);
     let config = config_args::resolve_for_append(&args.log.dir, first)?;
-    let retains = config.broker.retention_on_roll;
     let dirs = args.log.dir.dirs();
     select::check_not_elsewhere(&dirs, partitions, &config)?;
     targets.check_complete(args, &config)?;
@@ -167,7 +171,6 @@ fn to_logs(
         .iter()
         .map(|partition| log_of(&manager, partition, args.create));
     let done = logs.collect::<Result<Vec<_>>>().and_then(|logs| {
-        let retains = |log: &Log| retains && manager.is_managed(log);
         let config = logs[0].config();
         if config.kind().is_some() && config.retention_bytes.is_some() {
             return Err(Error::invalid_argument(format!(
@@ -176,27 +179,22 @@ fn to_logs(
                 first.topic
             )));
         }
-        if let Some(warning) = config.size_limit_warning() {
+        for warning in config.limit_warnings() {
             eprintln!("klog: warning: {warning}");
             warnings.omit([warning]);
         }
-        if let Some(warning) = config.policy_warning().filter(|_| retains(&logs[0])) {
+        if let Some(warning) = config.policy_warning().filter(|_| config.retains_on_roll()) {
             eprintln!("klog: warning: {warning}");
         }
-        let writer = |log| {
-            Writer::new(
-                Sink::Log(Upkeep::start(&manager, log, &warnings, retains(log))),
-                args,
-            )
-        };
+        let writer = |log| Writer::new(Sink::Log(Upkeep::start(&manager, log, &warnings)), args);
         let mut writers: Vec<_> = logs.iter().map(|log: &Arc<Log>| writer(log)).collect();
         memory::lift();
-        match format {
+        while_syncing(&manager, || match format {
             Format::Raw => writers[0]
                 .take_raw(&mut std::io::stdin().lock())
                 .map_err(|e| e.context(writers[0].done.sentence())),
             format => lines::feed(open_input()?, &mut writers, &format, args.batch_bytes),
-        }?;
+        })?;
         Ok(writers
             .iter()
             .map(|writer| writer.done)
@@ -211,6 +209,25 @@ fn to_logs(
         ))
     })?;
     Ok(done)
+}
+
+/// Runs `work` beside a thread that syncs the appends when they are due, because the input may stay open for days.
+fn while_syncing(manager: &Manager, work: impl FnOnce() -> Result<()>) -> Result<()> {
+    let (running, ended) = mpsc::channel::<()>();
+    let sync = move || {
+        while ended.recv_timeout(SYNC_POLL) == Err(RecvTimeoutError::Timeout) {
+            // A failure is an event, and also fails the next append or the close.
+            let _ = manager.sync_due();
+        }
+    };
+    std::thread::scope(|scope| {
+        let _running = running;
+        if let Err(e) = std::thread::Builder::new().spawn_scoped(scope, sync) {
+            let text = format!("cannot start the thread that syncs the appends: {e}");
+            return Err(Error::new(ErrorKind::NoMemory, text));
+        }
+        work()
+    })
 }
 
 fn log_of(manager: &Manager, partition: &TopicPartition, create: bool) -> Result<Arc<Log>> {

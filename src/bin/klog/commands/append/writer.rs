@@ -25,7 +25,7 @@ pub(super) struct Upkeep<'a> {
     manager: &'a Manager,
     log: &'a Arc<Log>,
     warnings: &'a Warnings,
-    /// Whether `klog.retention.on.roll` applies to the log.
+    /// Whether the command keeps the log to its limits.
     retains: bool,
     /// The base offset of the active segment when retention last ran.
     active: Option<Offset>,
@@ -33,17 +33,12 @@ pub(super) struct Upkeep<'a> {
 
 impl<'a> Upkeep<'a> {
     /// Does the work before the first append.
-    pub(super) fn start(
-        manager: &'a Manager,
-        log: &'a Arc<Log>,
-        warnings: &'a Warnings,
-        retains: bool,
-    ) -> Self {
+    pub(super) fn start(manager: &'a Manager, log: &'a Arc<Log>, warnings: &'a Warnings) -> Self {
         let mut upkeep = Self {
             manager,
             log,
             warnings,
-            retains,
+            retains: log.config().retains_on_roll(),
             active: None,
         };
         upkeep.run();

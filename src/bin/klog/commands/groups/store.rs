@@ -124,9 +124,9 @@ impl Route {
 
 /// Commits the new offsets. After a failure it commits the old ones again.
 pub(super) fn store(manager: &Manager, steps: &[Step], route: Route) -> Result<()> {
-    // Resuming locks a group's file and allocates its space.
+    // A claim locks a group's file and allocates its space.
     for step in steps.iter().filter(|_| route != Route::Owner) {
-        manager.resume(
+        manager.claim_group(
             &step.log,
             &step.group,
             OffsetReset::Earliest,

@@ -33,7 +33,7 @@ impl<'a> LocalGroup<'a> {
             if known.is_none_or(|known| known.as_ptr() != Arc::as_ptr(log)) {
                 warn_unless_kept(log, self.name);
                 let start = manager
-                    .resume(
+                    .claim_group(
                         log,
                         self.name,
                         OffsetReset::Earliest,

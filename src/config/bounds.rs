@@ -1,13 +1,9 @@
-//! `klog.defaults=application`: which topics follow it, and the segment sizes and ages that it derives from their limits.
+//! The segment sizes and ages that klog derives from a log's limits.
 //!
 //! Retention deletes whole segments, and compaction skips the active one. So a limit holds only if segments are small beside it.
 //! docs/reference/topic-configuration.md states the resulting bounds.
 
-use super::choices::Defaults;
-use super::internal_topics;
 use super::log_config::LogConfig;
-use super::resolved::Resolved;
-use super::settings::TopicSettings;
 use super::topic_keys::{
     FILE_DELETE_DELAY_MS, INTERNAL_SEGMENT_BYTES, RETENTION_MS, SEGMENT_BYTES, SEGMENT_MS,
 };
@@ -27,31 +23,9 @@ pub(crate) fn segment_ms_within(age_ms: i64) -> i64 {
     (age_ms / 8).max(1000)
 }
 
-impl Resolved {
-    /// Applies `klog.defaults` of this run to the settings of a topic that is not a broker's. Without that key, the stored choice stays.
-    pub(crate) fn choose_defaults(&self, topic: &str, settings: &mut TopicSettings) {
-        if settings.declared.is_some() || internal_topics::is_internal(topic) {
-            settings.is_application = false;
-            return;
-        }
-        match self.broker.defaults {
-            Some(Defaults::Application) => settings.is_application = true,
-            // The program has never had to state that it keeps its records.
-            Some(Defaults::Kafka) if settings.is_application => {
-                settings.is_application = false;
-                settings.suspend_default_age();
-            }
-            Some(Defaults::Kafka) | None => {}
-        }
-        if self.source.has_skipped_line_of(topic) {
-            settings.suspend_default_age();
-        }
-    }
-}
-
 impl LogConfig {
     /// Derives the roll size, the roll age and the deletion delay, unless they are stated.
-    pub(super) fn fit_application(&mut self) {
+    pub(super) fn fit_bounds(&mut self) {
         if !self.states(&FILE_DELETE_DELAY_MS.def) {
             self.file_delete_delay_ms = 0;
         }
