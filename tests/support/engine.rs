@@ -26,6 +26,8 @@ pub const NOW: i64 = 1_767_000_000_000;
 pub const CLEAN_MARKER: &str = ".kafka_cleanshutdown";
 
 /// A log directory with the configuration that it is opened with. The log of most tests is `t-0`.
+///
+/// It states `klog.defaults=kafka`, because most of its tests check the rules of tests/spec. See [`Self::with_klog_defaults`].
 pub struct Home {
     pub dir: PathBuf,
     pub clock: Arc<ManualClock>,
@@ -53,9 +55,16 @@ impl Home {
             dir: dir.to_path_buf(),
             clock: Arc::new(ManualClock::new(TimestampMs(NOW))),
             settings: Vec::new(),
-            broker: Vec::new(),
+            broker: vec![("klog.defaults".to_owned(), "kafka".to_owned())],
             root: None,
         }
+    }
+
+    /// Without `klog.defaults=kafka`.
+    #[must_use]
+    pub fn with_klog_defaults(mut self) -> Self {
+        self.broker.retain(|(key, _)| key != "klog.defaults");
+        self
     }
 
     /// With a topic key for `t`.
