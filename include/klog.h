@@ -80,8 +80,7 @@
  * recovery, scans). C4: waits if the caller asks for it. A C1 or C2 call can wait for a lock that another thread holds during
  * a sync, and a C2 call syncs a file if it must close one to stay within klog.max.open.files. docs/reference/c-abi.md lists the cases.
  *
- * Retention. With KLOG_OPEN_APPLICATION, a log keeps to the limits that are stated for it, and deletes nothing else. Without it,
- * Kafka's defaults apply, which can delete records after 7 days: see docs/reference/topic-configuration.md.
+ * Retention. Only a stated limit deletes records, and it holds: see docs/reference/topic-configuration.md.
  *
  * Panics. A panic inside the library returns KLOG_ERR_PANIC and poisons the manager: writes return KLOG_ERR_POISONED, reads
  * continue, closing writes no clean-shutdown file, and the next open runs recovery.
@@ -99,10 +98,10 @@
  * do not interrupt calls.
  *
  * Process. The library installs no signal handler and reads no environment variable, except
- * KLOG_PLAIN_FSYNC on macOS. It runs threads only during a call, for background_threads, for a job, while a waiter is armed
+ * KLOG_PLAIN_FSYNC on macOS. It runs threads only during a call, for background work, for a job, while a waiter is armed
  * for a read-only log, and to finish a close that timed out. They block signals, and their names start with klog-. A store
  * also runs threads while it is open, and prints its warnings on standard error unless its events are enabled. A manager
- * prints them only with KLOG_OPEN_APPLICATION.
+ * prints them unless it has KLOG_OPEN_QUIET.
  */
 
 #ifndef KLOG_H
@@ -869,8 +868,8 @@ typedef struct {
      */
     klog_config config;
     /**
-     * Nonzero: library threads run the background tasks until the manager is closed. 0: the caller must call
-     * klog_tick, except with KLOG_OPEN_APPLICATION.
+     * Nonzero: run the background threads even with KLOG_OPEN_MANUAL_CLOCK. Other managers run them by default, unless
+     * they only read. KLOG_OPEN_NO_BACKGROUND declines them, and needs 0 here.
      */
     uint32_t background_threads;
     /**
@@ -910,6 +909,8 @@ typedef struct {
  * Only a stated limit deletes records. Background threads sync, retain and compact the logs, unless the manager has
  * KLOG_OPEN_NO_BACKGROUND or a manual clock, or only reads. Warnings go to standard error, unless it has KLOG_OPEN_QUIET.
  *
+ * Each directory stores a stated klog.dir.max.bytes. Later opens keep to it, until one states another value or -1.
+ *
  * Fails, and changes nothing, if no directory is usable (KLOG_ERR_LOG_DIR_NOT_FOUND, KLOG_ERR_KAFKA_STORAGE_ERROR) or
  * if another manager or a broker has locked one (KLOG_ERR_DIR_LOCKED).
  *
@@ -938,7 +939,8 @@ klog_status klog_manager_open(const klog_manager_options *opts,
 
 /**
  * klog_manager_open: load high watermarks from replication-offset-checkpoint and let the caller move them with
- * klog_high_watermark_set. By default they follow the log end offset.
+ * klog_high_watermark_set. By default they follow the log end offset. Each log that is opened stores the choice, as
+ * with KLOG_LOG_MANUAL_HW.
  */
 #define KLOG_OPEN_HW_FROM_CHECKPOINT 8
 
@@ -1033,12 +1035,11 @@ typedef struct {
  * While a log directory is offline, the log may be in it, so KLOG_LOG_CREATE returns KLOG_ERR_KAFKA_STORAGE_ERROR. A
  * caller that knows the log to be new passes KLOG_LOG_NEW. KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION does not prove that.
  *
- * Without KLOG_OPEN_APPLICATION, opts->config turns on Kafka's default retention (docs/reference/topic-configuration.md).
+ * opts->config replaces the topic's overrides, as klog_log_set_config does. Retention runs for this log before its first
+ * append and after each roll, unless klog.retention.on.roll is false. Logs that the program does not open wait for the
+ * first periodic pass.
  *
- * With klog.retention.on.roll, retention runs for this log once that config is applied, before the first append. Logs
- * that the program does not open get their turn at the first roll, tick, full disk or close.
- *
- * The call syncs if it changes the topic's stored overrides, gives an existing log a topic id, deletes segments, or
+ * The call syncs if it changes the topic's stored overrides, gives an existing log a topic id, or
  * creates a log whose predecessor left committed offsets.
  *
  * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O) or, if it syncs, C3 (may block on disk
@@ -1290,7 +1291,9 @@ klog_status klog_append(klog_log log,
 #define KLOG_APPEND_NONBLOCK 64
 
 /**
- * Durability: written to the page cache, as in Kafka. Survives a process crash.
+ * Durability: written to the page cache, as in Kafka. Survives a process crash. Background work syncs it later: after
+ * flush.ms, or by default after 1 second, and up to 30 seconds with many active logs. A broker's partition, and any log
+ * with klog.defaults=kafka, has no such default.
  */
 #define KLOG_DURABILITY_PAGE_CACHE 0
 
@@ -1708,11 +1711,14 @@ typedef struct {
  * Compacts one log in a single pass, whatever its dirty ratio. With a null log (id 0), compacts all managed logs that
  * are dirty enough, dirtiest first. With KLOG_DRY_RUN, examines each log once and changes nothing.
  *
- * Errors: KLOG_ERR_INVALID_CONFIG if cleanup.policy does not include compact; KLOG_ERR_BUSY if another pass is running
- * on the log; KLOG_ERR_CLEAN_PAUSED; KLOG_ERR_CLEAN_ABORTED if the log was truncated, deleted or paused during the
- * pass; KLOG_ERR_CORRUPT_MESSAGE for a corrupt batch, which leaves the log unchanged. With several logs, the first
+ * Errors: KLOG_ERR_INVALID_CONFIG if cleanup.policy does not include compact; KLOG_ERR_CLEAN_PAUSED;
+ * KLOG_ERR_CLEAN_ABORTED if the log was truncated, deleted or paused during the pass;
+ * KLOG_ERR_CORRUPT_MESSAGE for a corrupt batch, which leaves the log unchanged. With several logs, the first
  * error is returned after the others are compacted. After KLOG_ERR_TIMED_OUT or KLOG_ERR_CANCELLED, completed work is
- * kept. With KLOG_OPEN_APPLICATION, the call waits for another pass over a named log instead of failing.
+ * kept.
+ *
+ * The call waits for another pass over a named log. It returns KLOG_ERR_BUSY instead for a broker's partition, and
+ * with klog.defaults=kafka.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). opts, out and err are nullable.
  */
@@ -2967,8 +2973,10 @@ klog_status klog_config_set_topic(klog_config config,
 
 /**
  * Parses text in the server.properties format (ISO-8859-1 with \uXXXX escapes). topic.NAME.KEY lines set topic
- * overrides. An invalid value changes nothing and returns an error with the line in err->record_index. An unknown key is
- * a warning when the config is used. With KLOG_OPEN_APPLICATION, that use fails with KLOG_ERR_UNKNOWN_CONFIG instead.
+ * overrides. An invalid value changes nothing and returns an error with the line in err->record_index.
+ *
+ * So does an unknown key, with KLOG_ERR_UNKNOWN_CONFIG. In a broker config that applies to topic keys, and to keys that
+ * start with log., klog. or topic. Any other may be a plug-in's, and is only a warning when the config is used.
  *
  * Thread class T1 (one thread at a time), cost class C1 (no I/O). properties is required unless len is 0; err is
  * nullable.
@@ -3030,9 +3038,9 @@ klog_status klog_manager_set_config(klog_manager manager,
 
 /**
  * Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,
- * which becomes managed, and are durable on KLOG_OK. If they omit cleanup.policy=compact or a longer retention, no
- * inherited limit starts deleting (docs/reference/topic-configuration.md). Otherwise, without KLOG_OPEN_APPLICATION,
- * Kafka's default retention applies. klog_log_alter_config changes single keys.
+ * which becomes managed, and are durable on KLOG_OK. If they omit cleanup.policy=compact or a longer retention, the
+ * topic gets limits of -1, so that no inherited limit starts deleting (docs/reference/topic-configuration.md). A limit of
+ * -1 stays if they omit it. klog_log_alter_config changes single keys.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if
  * they contradict each other.
@@ -3063,8 +3071,7 @@ klog_status klog_log_alter_config(klog_log log,
  * Writes the log's effective configuration, one topic key a line: key TAB value TAB source TAB suspension LF.
  * The source is DYNAMIC_TOPIC_CONFIG, INTERNAL_TOPIC_CONFIG, DYNAMIC_BROKER_CONFIG, DYNAMIC_DEFAULT_BROKER_CONFIG,
  * STATIC_BROKER_CONFIG or DEFAULT_CONFIG. The suspension is "-", or says why background work does not apply a cleanup
- * policy or a retention limit: not-stated, built-in, unmanaged, no-metadata, unreadable or
- * tiered.
+ * policy or a retention limit: not-stated, built-in, unmanaged, no-metadata, unreadable or tiered.
  *
  * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
  */
@@ -3364,7 +3371,7 @@ typedef struct {
  * KLOG_DURABILITY_FSYNC they share one fsync (group commit). Records reach the log in ticket order.
  *
  * A caller that waits for a ticket, flushes or finds the queue full appends all pending records, unless another thread
- * is already doing so. If the manager has background_threads, a library thread also appends batches when they are full
+ * is already doing so. If the manager has background threads, a library thread also appends batches when they are full
  * or after opts->linger_us. Otherwise, records that nobody waits for stay queued until the queue is full, or the
  * appender or its manager is closed.
  *
@@ -3814,6 +3821,11 @@ klog_status klog_cursor_close(klog_cursor cursor);
  * the group has none, or retention has deleted it; klog_cursor_skipped then returns how many offsets it has lost.
  * Reading commits nothing: call klog_group_commit. With KLOG_OPEN_CONSUMER the call refreshes the log and may
  * block on disk I/O, and returns KLOG_ERR_BUSY if another consumer has the group in this log.
+ *
+ * If compaction has removed a tombstone that the group has not read, one call returns KLOG_ERR_OFFSET_OUT_OF_RANGE:
+ * this one, or a read of the cursor. The group keeps its position, and the next call continues there. State that was
+ * built from the log may still have the deleted key, so rebuild it from the log start. A broker's partition, and any
+ * log with klog.defaults=kafka, does not report this.
  *
  * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first
  * call, which replays __consumer_offsets. opts and err are nullable; group and out are required; out is null on
@@ -4614,9 +4626,8 @@ typedef struct {
 
 /**
  * Finds the first record at or after timestamp_ms. Special values: -1 latest, -2 and -4 earliest, -3 the largest
- * timestamp; -5 and -6 return KLOG_ERR_UNSUPPORTED. If no record matches, returns KLOG_OK with offset -1. With Kafka's
- * defaults it searches only the first segment whose largest timestamp reaches timestamp_ms, even if delete-records has
- * removed the matches there.
+ * timestamp; -5 and -6 return KLOG_ERR_UNSUPPORTED. If no record matches, returns KLOG_OK with offset -1. Unlike in
+ * Kafka, the search continues after a segment whose matching records were deleted or compacted.
  *
  * Thread class T0 (thread-safe), cost class C2 (page cache I/O). out is required; err is nullable.
  */
@@ -4671,7 +4682,8 @@ klog_status klog_epoch_assign(klog_log log,
 
 /**
  * Sets the high watermark, which may move backwards. hw is clamped to the valid range, and the result is written to
- * *out. Returns KLOG_ERR_INVALID_ARGUMENT unless KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT is in effect.
+ * *out. Returns KLOG_ERR_INVALID_ARGUMENT unless KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT is in effect,
+ * or the log has stored that choice.
  *
  * The value is stored by a close, by klog_checkpoint, and by background work every
  * replica.high.watermark.checkpoint.interval.ms. After a crash the log has the last stored value.
@@ -4744,7 +4756,8 @@ typedef struct {
      */
     int64_t last_offset;
     /**
-     * The timestamp of its last batch or marker.
+     * The time of its last append, by which it expires. It is the timestamp of its last batch or marker during a
+     * transaction, in a broker's partition, and with klog.defaults=kafka.
      */
     int64_t last_timestamp_ms;
     /**
@@ -4934,7 +4947,7 @@ typedef struct {
  * immediately and removed after file.delete.delay.ms; reads in progress continue. KLOG_DRY_RUN deletes nothing.
  *
  * docs/reference/topic-configuration.md defines which logs are managed. Retention applies to a named log even if it is
- * unmanaged. Without KLOG_OPEN_APPLICATION, that turns on Kafka's default retention.
+ * unmanaged. Only stated limits apply.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
  */
@@ -4958,7 +4971,7 @@ typedef struct {
      */
     uint32_t tasks_run;
     /**
-     * When the next task or flush.ms sync is due, in ms since 1970; INT64_MAX if there is none.
+     * When the next task or sync is due, in ms since 1970; INT64_MAX if there is none.
      */
     int64_t next_due_ms;
     /**
@@ -4969,14 +4982,14 @@ typedef struct {
 
 /**
  * Syncs rolled segments and runs the background tasks that are due, in the calling thread: retention, compaction,
- * flush.ms, checkpoints, file removal and producer expiry. A compaction pass can take long; with background_threads
+ * syncs, checkpoints, file removal and producer expiry. A compaction pass can take long; with background threads
  * the cleaner threads run it instead. If a task fails, the others still run and the first error is returned. A
  * read-only manager only expires producers.
  *
  * The intervals come from Kafka's configuration keys, and out->next_due_ms says when to call again. A flush.ms sync is
  * due that long after a log's first unsynced append, and next_due_ms is never more than the shortest flush.ms ahead,
  * so it also covers later appends. If log.flush.scheduler.interval.ms is set, flush.ms is checked only at that
- * interval.
+ * interval. If neither is stated, the sync is due after 1 second, or up to 30 seconds with many active logs.
  *
  * With KLOG_OPEN_MANUAL_CLOCK, the clock is first set to now_ms unless that is -1; otherwise now_ms must be -1.
  * budget_us must be 0.

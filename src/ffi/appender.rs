@@ -100,7 +100,7 @@ impl Appending {
 /// KLOG_DURABILITY_FSYNC they share one fsync (group commit). Records reach the log in ticket order.
 ///
 /// A caller that waits for a ticket, flushes or finds the queue full appends all pending records, unless another thread
-/// is already doing so. If the manager has background_threads, a library thread also appends batches when they are full
+/// is already doing so. If the manager has background threads, a library thread also appends batches when they are full
 /// or after opts->linger_us. Otherwise, records that nobody waits for stay queued until the queue is full, or the
 /// appender or its manager is closed.
 ///

@@ -25,11 +25,14 @@ use crate::types::{Offset, TimestampMs};
 /// Compacts one log in a single pass, whatever its dirty ratio. With a null log (id 0), compacts all managed logs that
 /// are dirty enough, dirtiest first. With KLOG_DRY_RUN, examines each log once and changes nothing.
 ///
-/// Errors: KLOG_ERR_INVALID_CONFIG if cleanup.policy does not include compact; KLOG_ERR_BUSY if another pass is running
-/// on the log; KLOG_ERR_CLEAN_PAUSED; KLOG_ERR_CLEAN_ABORTED if the log was truncated, deleted or paused during the
-/// pass; KLOG_ERR_CORRUPT_MESSAGE for a corrupt batch, which leaves the log unchanged. With several logs, the first
+/// Errors: KLOG_ERR_INVALID_CONFIG if cleanup.policy does not include compact; KLOG_ERR_CLEAN_PAUSED;
+/// KLOG_ERR_CLEAN_ABORTED if the log was truncated, deleted or paused during the pass;
+/// KLOG_ERR_CORRUPT_MESSAGE for a corrupt batch, which leaves the log unchanged. With several logs, the first
 /// error is returned after the others are compacted. After KLOG_ERR_TIMED_OUT or KLOG_ERR_CANCELLED, completed work is
-/// kept. With KLOG_OPEN_APPLICATION, the call waits for another pass over a named log instead of failing.
+/// kept.
+///
+/// The call waits for another pass over a named log. It returns KLOG_ERR_BUSY instead for a broker's partition, and
+/// with klog.defaults=kafka.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). opts, out and err are nullable.
 #[unsafe(no_mangle)]

@@ -101,8 +101,10 @@ pub extern "C" fn klog_config_set_topic(
 }
 
 /// Parses text in the server.properties format (ISO-8859-1 with \uXXXX escapes). topic.NAME.KEY lines set topic
-/// overrides. An invalid value changes nothing and returns an error with the line in err->record_index. An unknown key is
-/// a warning when the config is used. With KLOG_OPEN_APPLICATION, that use fails with KLOG_ERR_UNKNOWN_CONFIG instead.
+/// overrides. An invalid value changes nothing and returns an error with the line in err->record_index.
+///
+/// So does an unknown key, with KLOG_ERR_UNKNOWN_CONFIG. In a broker config that applies to topic keys, and to keys that
+/// start with log., klog. or topic. Any other may be a plug-in's, and is only a warning when the config is used.
 ///
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). properties is required unless len is 0; err is
 /// nullable.

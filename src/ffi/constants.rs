@@ -15,7 +15,8 @@ pub const KLOG_OPEN_HAS_BROKER_EPOCH: u32 = 2;
 /// klog_manager_open: create missing log directories instead of returning KLOG_ERR_LOG_DIR_NOT_FOUND.
 pub const KLOG_OPEN_CREATE_DIRS: u32 = 4;
 /// klog_manager_open: load high watermarks from replication-offset-checkpoint and let the caller move them with
-/// klog_high_watermark_set. By default they follow the log end offset.
+/// klog_high_watermark_set. By default they follow the log end offset. Each log that is opened stores the choice, as
+/// with KLOG_LOG_MANUAL_HW.
 pub const KLOG_OPEN_HW_FROM_CHECKPOINT: u32 = 8;
 /// klog_manager_open: open read-only. No lock is taken and nothing is written, so another process, such as a running
 /// broker, may own the directories. Recovery happens in memory. Calls that would modify a log return
@@ -93,7 +94,9 @@ pub const KLOG_ORIGIN_COORDINATOR: u32 = 2;
 /// Append origin: the leader of a Raft log.
 pub const KLOG_ORIGIN_RAFT_LEADER: u32 = 3;
 
-/// Durability: written to the page cache, as in Kafka. Survives a process crash.
+/// Durability: written to the page cache, as in Kafka. Survives a process crash. Background work syncs it later: after
+/// flush.ms, or by default after 1 second, and up to 30 seconds with many active logs. A broker's partition, and any log
+/// with klog.defaults=kafka, has no such default.
 pub const KLOG_DURABILITY_PAGE_CACHE: u32 = 0;
 /// Durability: synced to disk. Survives power loss.
 pub const KLOG_DURABILITY_FSYNC: u32 = 1;

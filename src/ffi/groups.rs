@@ -133,6 +133,11 @@ pub extern "C" fn klog_group_list(
 /// Reading commits nothing: call klog_group_commit. With KLOG_OPEN_CONSUMER the call refreshes the log and may
 /// block on disk I/O, and returns KLOG_ERR_BUSY if another consumer has the group in this log.
 ///
+/// If compaction has removed a tombstone that the group has not read, one call returns KLOG_ERR_OFFSET_OUT_OF_RANGE:
+/// this one, or a read of the cursor. The group keeps its position, and the next call continues there. State that was
+/// built from the log may still have the deleted key, so rebuild it from the log start. A broker's partition, and any
+/// log with klog.defaults=kafka, does not report this.
+///
 /// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first
 /// call, which replays __consumer_offsets. opts and err are nullable; group and out are required; out is null on
 /// failure.

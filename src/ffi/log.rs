@@ -34,12 +34,11 @@ const CREATING_FLAGS: u32 = KLOG_LOG_CREATE | KLOG_LOG_NEW;
 /// While a log directory is offline, the log may be in it, so KLOG_LOG_CREATE returns KLOG_ERR_KAFKA_STORAGE_ERROR. A
 /// caller that knows the log to be new passes KLOG_LOG_NEW. KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION does not prove that.
 ///
-/// Without KLOG_OPEN_APPLICATION, opts->config turns on Kafka's default retention (docs/reference/topic-configuration.md).
+/// opts->config replaces the topic's overrides, as klog_log_set_config does. Retention runs for this log before its first
+/// append and after each roll, unless klog.retention.on.roll is false. Logs that the program does not open wait for the
+/// first periodic pass.
 ///
-/// With klog.retention.on.roll, retention runs for this log once that config is applied, before the first append. Logs
-/// that the program does not open get their turn at the first roll, tick, full disk or close.
-///
-/// The call syncs if it changes the topic's stored overrides, gives an existing log a topic id, deletes segments, or
+/// The call syncs if it changes the topic's stored overrides, gives an existing log a topic id, or
 /// creates a log whose predecessor left committed offsets.
 ///
 /// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O) or, if it syncs, C3 (may block on disk
@@ -178,9 +177,9 @@ fn directory_id(options: &klog_log_options) -> Result<Uuid> {
 }
 
 /// Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,
-/// which becomes managed, and are durable on KLOG_OK. If they omit cleanup.policy=compact or a longer retention, no
-/// inherited limit starts deleting (docs/reference/topic-configuration.md). Otherwise, without KLOG_OPEN_APPLICATION,
-/// Kafka's default retention applies. klog_log_alter_config changes single keys.
+/// which becomes managed, and are durable on KLOG_OK. If they omit cleanup.policy=compact or a longer retention, the
+/// topic gets limits of -1, so that no inherited limit starts deleting (docs/reference/topic-configuration.md). A limit of
+/// -1 stays if they omit it. klog_log_alter_config changes single keys.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if
 /// they contradict each other.
@@ -267,9 +266,8 @@ pub extern "C" fn klog_log_get_info(
 }
 
 /// Finds the first record at or after timestamp_ms. Special values: -1 latest, -2 and -4 earliest, -3 the largest
-/// timestamp; -5 and -6 return KLOG_ERR_UNSUPPORTED. If no record matches, returns KLOG_OK with offset -1. With Kafka's
-/// defaults it searches only the first segment whose largest timestamp reaches timestamp_ms, even if delete-records has
-/// removed the matches there.
+/// timestamp; -5 and -6 return KLOG_ERR_UNSUPPORTED. If no record matches, returns KLOG_OK with offset -1. Unlike in
+/// Kafka, the search continues after a segment whose matching records were deleted or compacted.
 ///
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]

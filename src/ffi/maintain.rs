@@ -27,7 +27,7 @@ pub(crate) fn manager_of(open: &OpenLog) -> Result<Arc<Manager>> {
 /// immediately and removed after file.delete.delay.ms; reads in progress continue. KLOG_DRY_RUN deletes nothing.
 ///
 /// docs/reference/topic-configuration.md defines which logs are managed. Retention applies to a named log even if it is
-/// unmanaged. Without KLOG_OPEN_APPLICATION, that turns on Kafka's default retention.
+/// unmanaged. Only stated limits apply.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
 #[unsafe(no_mangle)]
@@ -97,14 +97,14 @@ pub extern "C" fn klog_log_delete(log: klog_log, flags: u32, err: *mut klog_erro
 }
 
 /// Syncs rolled segments and runs the background tasks that are due, in the calling thread: retention, compaction,
-/// flush.ms, checkpoints, file removal and producer expiry. A compaction pass can take long; with background_threads
+/// syncs, checkpoints, file removal and producer expiry. A compaction pass can take long; with background threads
 /// the cleaner threads run it instead. If a task fails, the others still run and the first error is returned. A
 /// read-only manager only expires producers.
 ///
 /// The intervals come from Kafka's configuration keys, and out->next_due_ms says when to call again. A flush.ms sync is
 /// due that long after a log's first unsynced append, and next_due_ms is never more than the shortest flush.ms ahead,
 /// so it also covers later appends. If log.flush.scheduler.interval.ms is set, flush.ms is checked only at that
-/// interval.
+/// interval. If neither is stated, the sync is due after 1 second, or up to 30 seconds with many active logs.
 ///
 /// With KLOG_OPEN_MANUAL_CLOCK, the clock is first set to now_ms unless that is -1; otherwise now_ms must be -1.
 /// budget_us must be 0.

@@ -40,6 +40,8 @@ use crate::types::TimestampMs;
 /// Only a stated limit deletes records. Background threads sync, retain and compact the logs, unless the manager has
 /// KLOG_OPEN_NO_BACKGROUND or a manual clock, or only reads. Warnings go to standard error, unless it has KLOG_OPEN_QUIET.
 ///
+/// Each directory stores a stated klog.dir.max.bytes. Later opens keep to it, until one states another value or -1.
+///
 /// Fails, and changes nothing, if no directory is usable (KLOG_ERR_LOG_DIR_NOT_FOUND, KLOG_ERR_KAFKA_STORAGE_ERROR) or
 /// if another manager or a broker has locked one (KLOG_ERR_DIR_LOCKED).
 ///

@@ -73,7 +73,8 @@ pub extern "C" fn klog_epoch_assign(
 }
 
 /// Sets the high watermark, which may move backwards. hw is clamped to the valid range, and the result is written to
-/// *out. Returns KLOG_ERR_INVALID_ARGUMENT unless KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT is in effect.
+/// *out. Returns KLOG_ERR_INVALID_ARGUMENT unless KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT is in effect,
+/// or the log has stored that choice.
 ///
 /// The value is stored by a close, by klog_checkpoint, and by background work every
 /// replica.high.watermark.checkpoint.interval.ms. After a crash the log has the last stored value.

@@ -40,8 +40,7 @@ pub extern "C" fn klog_log_alter_config(
 /// Writes the log's effective configuration, one topic key a line: key TAB value TAB source TAB suspension LF.
 /// The source is DYNAMIC_TOPIC_CONFIG, INTERNAL_TOPIC_CONFIG, DYNAMIC_BROKER_CONFIG, DYNAMIC_DEFAULT_BROKER_CONFIG,
 /// STATIC_BROKER_CONFIG or DEFAULT_CONFIG. The suspension is "-", or says why background work does not apply a cleanup
-/// policy or a retention limit: not-stated, built-in, unmanaged, no-metadata, unreadable or
-/// tiered.
+/// policy or a retention limit: not-stated, built-in, unmanaged, no-metadata, unreadable or tiered.
 ///
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]

@@ -18,8 +18,8 @@ pub struct klog_manager_options {
     pub dir_count: u64,
     /// A broker config (copied), or null for the defaults.
     pub config: klog_config,
-    /// Nonzero: library threads run the background tasks until the manager is closed. 0: the caller must call
-    /// klog_tick, except with KLOG_OPEN_APPLICATION.
+    /// Nonzero: run the background threads even with KLOG_OPEN_MANUAL_CLOCK. Other managers run them by default, unless
+    /// they only read. KLOG_OPEN_NO_BACKGROUND declines them, and needs 0 here.
     pub background_threads: u32,
     /// Threads per directory that load and close logs. Default: num.recovery.threads.per.data.dir.
     pub recovery_threads: u32,
@@ -117,7 +117,8 @@ pub struct klog_producer_state {
     pub coordinator_epoch: i32,
     /// The last offset of its last batch, or -1 if it has none in this epoch.
     pub last_offset: i64,
-    /// The timestamp of its last batch or marker.
+    /// The time of its last append, by which it expires. It is the timestamp of its last batch or marker during a
+    /// transaction, in a broker's partition, and with klog.defaults=kafka.
     pub last_timestamp_ms: i64,
     /// The first offset of its open transaction, or -1 if it has none.
     pub txn_first_offset: i64,

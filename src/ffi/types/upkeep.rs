@@ -30,7 +30,7 @@ pub struct klog_tick_result {
     pub struct_size: u32,
     /// Number of tasks run.
     pub tasks_run: u32,
-    /// When the next task or flush.ms sync is due, in ms since 1970; INT64_MAX if there is none.
+    /// When the next task or sync is due, in ms since 1970; INT64_MAX if there is none.
     pub next_due_ms: i64,
     /// Reserved; must be 0.
     pub reserved: [u64; 2],
