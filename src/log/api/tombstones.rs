@@ -4,7 +4,7 @@
 //! offset and the time in `klog.properties`. A group whose position is at or below that offset fails once:
 //!
 //! - when it resumes, if its commit is not later than that time. Every commit that follows a known removal is later, whatever the clock says;
-//! - when its open cursor next reads from the log.
+//! - at the next call of its open cursor.
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::log_properties::{self, RemovedTombstones};

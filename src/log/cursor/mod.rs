@@ -310,6 +310,9 @@ impl Cursor {
         if self.has_missed_truncation() {
             self.handle_truncation()?;
         }
+        if self.tombstones.is_some() {
+            self.check_tombstones(self.position())?;
+        }
         // Return the records that the caller has given back first.
         if self.returned < self.decoded.len() {
             self.decoded.drain(..self.returned);

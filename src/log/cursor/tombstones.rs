@@ -3,6 +3,7 @@
 use super::Cursor;
 use crate::error::{Error, Result};
 use crate::format::log_properties::RemovedTombstones;
+use crate::types::Offset;
 
 /// What a cursor knows of the removals in its log.
 pub(super) struct TombstoneWatch {
@@ -33,31 +34,38 @@ impl Cursor {
         (published.rewrite_count(), published.truncations())
     }
 
-    /// As [`Self::fill`], but fails without advancing if the batches may lack a tombstone that was removed since the last check.
+    /// Fails if tombstones at or after `position` were removed since the last check. It does so even if the buffer still has them,
+    /// because the group's next commit counts as proof that it knows of the removal.
+    pub(super) fn check_tombstones(&mut self, position: Offset) -> Result<()> {
+        let Some(watch) = &self.tombstones else {
+            return Ok(());
+        };
+        if watch.changes == self.changes() {
+            return Ok(());
+        }
+        let known = watch.known;
+        let missed = match self.watch_tombstones()? {
+            Some(removed) if Some(removed) != known => {
+                self.log.missed_tombstones(removed, position)
+            }
+            _ => None,
+        };
+        missed.map_or(Ok(()), Err)
+    }
+
+    /// As [`Self::fill`], but fails without advancing if a removal has overlapped the read.
     #[inline]
     pub(super) fn fill_and_check(&mut self, max_records: usize) -> Result<bool> {
         let from = self.next;
         let is_filled = self.fill(max_records)?;
-        let Some(watch) = &self.tombstones else {
-            return Ok(is_filled);
-        };
-        if watch.changes == self.changes() {
-            return Ok(is_filled);
+        if self.tombstones.is_some()
+            && let Err(error) = self.check_tombstones(from)
+        {
+            // The next call reads the same batches again.
+            self.batch_at = self.filled;
+            self.next = from;
+            return Err(error);
         }
-        let known = watch.known;
-        let missed = match self.watch_tombstones() {
-            Ok(Some(removed)) if Some(removed) != known => {
-                self.log.missed_tombstones(removed, from)
-            }
-            Ok(_) => None,
-            Err(error) => Some(error),
-        };
-        let Some(error) = missed else {
-            return Ok(is_filled);
-        };
-        // The next call reads the same batches again.
-        self.batch_at = self.filled;
-        self.next = from;
-        Err(error)
+        Ok(is_filled)
     }
 }

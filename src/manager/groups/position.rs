@@ -8,7 +8,7 @@ use crate::format::commit_identity::{CommitIdentity, LogIdentity};
 use crate::format::group_file::Slot;
 use crate::format::offset_commit::Metadata;
 use crate::log::Log;
-use crate::types::Offset;
+use crate::types::{Offset, TimestampMs};
 
 /// A log that groups consume. Its identity is read at first use.
 ///
@@ -29,6 +29,10 @@ impl<'l> Consumed<'l> {
 
     pub(super) fn end_offset(&self) -> Offset {
         self.log.end_offset()
+    }
+
+    pub(super) fn commit_time(&self) -> TimestampMs {
+        self.log.commit_time()
     }
 
     fn identity(&mut self) -> Result<Option<&LogIdentity>> {

@@ -169,7 +169,7 @@ impl Shard {
             if let (Some((consumed, _)), Some(offset)) = (&mut limit, offset) {
                 // An active member has started from the corrected position already.
                 notes.retain(|(number, _)| ![ACTIVE, MARKS, MEMBERSHIP].contains(number));
-                change = self.change_to(consumed, offset, log)?;
+                change = self.change_to(consumed, offset)?;
             }
             self.append(log, partition, &group, change, &notes)?;
         }
@@ -378,7 +378,7 @@ impl Shard {
         let mut notes = self.notes.tombstones(partition, group);
         notes.retain(|(number, _)| ![MARKS, MEMBERSHIP].contains(number) || position.is_none());
         let change = position.map_or(Ok(Change::Delete), |(consumed, offset)| {
-            self.change_to(consumed, offset, log)
+            self.change_to(consumed, offset)
         })?;
         self.append(log, partition, group, change, &notes)
     }
@@ -387,7 +387,6 @@ impl Shard {
         &mut self,
         consumed: &mut Consumed<'_>,
         offset: Offset,
-        log: &Log,
     ) -> Result<Change> {
         let metadata = consumed
             .identify(offset)?
@@ -395,7 +394,7 @@ impl Shard {
         Ok(Change::Set(Commit {
             offset,
             metadata,
-            time: log.commit_time(),
+            time: consumed.commit_time(),
             topic_id: None,
         }))
     }
