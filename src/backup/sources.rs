@@ -336,13 +336,15 @@ fn load(
     let shared = Shared::new(clock, &broker, corruption, false);
     let health = DirHealth::watched(view.dir.with_file_name(""), shared);
     health.set_lost_log_starts(view.facts.has_lost_log_starts);
-    let (place, mut options) = loading(
+    let (mut place, mut options) = loading(
         view.files.clone(),
         health,
         &view.dir,
         partition,
         &log_config,
     );
+    // Replayed producers get the time of their segment, but none that lies ahead of the clock.
+    place.clock = Arc::new(ManualClock::new(TimestampMs(i64::MAX / 2)));
     // Kafka keeps no checkpoints for the metadata log, and recovers all of it at each start.
     if *partition.topic != *CLUSTER_METADATA_TOPIC {
         let stored = |offset: Option<Offset>| offset.unwrap_or_default().max(Offset::ZERO);

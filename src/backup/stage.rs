@@ -91,8 +91,7 @@ pub(super) fn loading(
         partition: partition.clone(),
         dir: dir.to_path_buf(),
         fs,
-        // Replayed producers get the time of their segment, which must not lie ahead of the clock.
-        clock: Arc::new(ManualClock::new(TimestampMs(i64::MAX / 2))),
+        clock: Arc::new(ManualClock::new(TimestampMs(0))),
         health: Arc::new(health),
     };
     let options = LoadOptions {

@@ -26,6 +26,7 @@ use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{LOG_START_FILE, Offsets, RECOVERY_POINT_FILE};
 use crate::format::inventory::{self, Inventory};
+use crate::format::manifest;
 use crate::format::marker;
 use crate::format::names::{RESTORING_DIR, SegmentFile, SegmentFileKind, marked_dir_name};
 use crate::format::uuid::Uuid;
@@ -37,6 +38,7 @@ use crate::io::{
 };
 use crate::log::Shutdown;
 use crate::manager::{BrokerView, StoredTopics, remove_tree};
+use crate::segment::sync_if_exists;
 use crate::sorted::SortedSet;
 use crate::types::{Offset, TopicPartition};
 
@@ -265,6 +267,8 @@ impl Restore {
                     for (aside, path) in snapshots {
                         fs.rename(&aside, &path)?;
                     }
+                    // Closing a log does not sync its manifest.
+                    sync_if_exists(&*fs, &dir.join(manifest::FILE))?;
                     restrict_files(&*fs, &dir)?;
                 }
                 fs.sync_dir(&dir)?;
