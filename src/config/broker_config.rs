@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use super::broker_keys as keys;
-use super::choices::{Defaults, OnCorruption, UnmanagedTopics};
+use super::choices::{OnCorruption, UnmanagedTopics};
 use super::log_config::unsigned;
 use super::rules::ManagerRules;
 use super::set::ConfigWarning;
@@ -172,8 +172,7 @@ impl BrokerConfig {
                 .read(&keys::PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS)
                 .into(),
             transaction_max_timeout_ms: values.read(&keys::TRANSACTION_MAX_TIMEOUT_MS).into(),
-            follows_kafka: Defaults::from_name(&values.read(&keys::DEFAULTS))
-                == Some(Defaults::Kafka),
+            follows_kafka: values.read(&keys::DEFAULTS) == "kafka",
             retains_as_broker: false,
             max_open_files: (max_open_files > 0).then_some(max_open_files),
             unmanaged_topics: UnmanagedTopics::from_name(&unmanaged_topics).unwrap_or_default(),

@@ -1,7 +1,7 @@
 //! The broker keys that klog knows: those of config.md 2, then klog's own of config.md 9.
 
 use super::choices::{
-    CleanupPolicy, Compression, Defaults, OnCorruption, OnFull, TimestampType, UnmanagedTopics,
+    CleanupPolicy, Compression, OnCorruption, OnFull, TimestampType, UnmanagedTopics,
 };
 use super::key::{Key, KeyDef, Rule, Scope, keys};
 
@@ -225,7 +225,7 @@ keys! {
     // 9 Keys of klog itself
     DEFAULTS: String = Key::string("klog.defaults", "application",
         "With kafka, logs roll, sync and are cleaned as a broker's are, until the manager closes. Only a stated limit deletes \
-         either way.").rule(Rule::OneOf(Defaults::NAMES));
+         either way.").rule(Rule::OneOf(&["application", "kafka"]));
     MAX_OPEN_FILES: i32 = Key::int("klog.max.open.files", 0,
         "Maximum number of open segment and index files; 0 derives it from the process's descriptor limit.").at_least(0);
     UNMANAGED_TOPICS: String = Key::string("klog.unmanaged.topics", "ignore",

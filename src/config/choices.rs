@@ -1,23 +1,23 @@
 //! Values that are one of a few names, or some of them. The names are Kafka's.
 
 macro_rules! choice {
-    ($(#[$doc:meta])* $visibility:vis $name:ident { $($(#[$note:meta])* $variant:ident = $text:literal,)* }) => {
+    ($(#[$doc:meta])* pub $name:ident { $($(#[$note:meta])* $variant:ident = $text:literal,)* }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-        $visibility enum $name { $($(#[$note])* $variant,)* }
+        pub enum $name { $($(#[$note])* $variant,)* }
 
         impl $name {
             pub(super) const NAMES: &'static [&'static str] = &[$($text,)*];
 
             /// The name that a configuration uses.
             #[must_use]
-            $visibility const fn name(self) -> &'static str {
+            pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $text,)* }
             }
 
             /// The choice with this name; names are case-sensitive.
             #[must_use]
-            $visibility fn from_name(name: &str) -> Option<Self> {
+            pub fn from_name(name: &str) -> Option<Self> {
                 match name { $($text => Some(Self::$variant),)* _ => None }
             }
         }
@@ -89,17 +89,6 @@ choice! {
         Refuse = "refuse",
         /// Its oldest records are deleted.
         Delete = "delete",
-    }
-}
-
-choice! {
-    /// The value of `klog.defaults`.
-    pub(super) Defaults {
-        /// Only a stated limit deletes, and it holds.
-        #[default]
-        Application = "application",
-        /// Logs behave as a broker's do.
-        Kafka = "kafka",
     }
 }
 

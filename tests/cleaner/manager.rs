@@ -459,7 +459,9 @@ fn cleaner_md_3_13_threads_come_and_go_with_the_configuration() {
     let home = home().set_broker("log.cleaner.backoff.ms", 1);
     let manager = Arc::new(home.open());
     let background = Background::start(&manager, Arc::new(AtomicBool::new(false))).unwrap();
-    assert_eq!(background.cleaner_threads(), 1);
+    assert_eq!(background.cleaner_threads(), 0, "no log is compacted yet");
+    t0(&manager);
+    until("the first thread", || background.cleaner_threads() == 1);
     for threads in [2, 4, 2, 1] {
         let mut changes = ConfigSet::broker();
         changes

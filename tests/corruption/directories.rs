@@ -31,7 +31,7 @@ fn what_stops_a_broker_is_damage() {
 #[test]
 fn offsets_in_tiered_storage_are_not_missing() {
     run(
-        r"fill a 1 500; rm a/t-0/$first.* a/t-0/klog.properties; printf '0\n1\nt 0 0\n' >a/log-start-offset-checkpoint
+        r"fill a 1 500; rm a/t-0/$first.* a/t-0/klog.properties a/t-0/*.deleted; printf '0\n1\nt 0 0\n' >a/log-start-offset-checkpoint
         fails klog verify a; mkdir a/remote-log-index-cache; klog verify a",
     );
 }

@@ -232,7 +232,15 @@ pub(super) fn config(data: &[u8]) {
             continue;
         };
         if let Err(error) = loaded {
-            assert_kind(&error, ErrorKind::InvalidConfig);
+            let line = properties
+                .iter()
+                .find(|p| Some(p.line) == error.record_index());
+            let key = &line.expect("the line is named").key;
+            if error.kind() == ErrorKind::UnknownConfig {
+                assert_kind(&empty.get(key).unwrap_err(), ErrorKind::UnknownConfig);
+            } else {
+                assert_kind(&error, ErrorKind::InvalidConfig);
+            }
             assert_eq!(set, empty, "an error leaves nothing behind");
         } else {
             // What a key says is what it may be set to.

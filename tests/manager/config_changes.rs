@@ -479,11 +479,7 @@ fn manager_md_12_3_a_topic_is_given_a_new_set_for_all_its_logs() {
     for log in logs.into_iter().chain([engine::log(&manager, "t-2")]) {
         let config = log.config();
         assert_eq!(config.retention_bytes, Some(8));
-        assert_eq!(
-            config.retention_ms,
-            Some(7 * 24 * 3_600_000),
-            "not merged with what it had"
-        );
+        assert_eq!(config.retention_ms, None, "not merged with what it had");
         assert_eq!(config.max_message_bytes, 1_048_588);
     }
 }

@@ -4,8 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use klog::types::{Offset, TopicPartition};
-use klog::{CleanOptions, ConfigSet, CreateOptions, Manager, ManagerOptions, Pass};
+use klog::{CleanOptions, ConfigSet, CreateOptions, Manager, ManagerOptions, Pass, TopicKind};
 
+use crate::support::engine::Home;
 use crate::support::{command, fixture};
 
 const RELEASES: [&str; 15] = [
@@ -272,7 +273,7 @@ const WITHOUT_AGE_LIMIT: [&str; 6] = [
 ];
 
 #[test]
-fn released_logs_keep_their_stored_defaults_and_protection() {
+fn an_open_leaves_the_stored_settings_of_released_logs_unchanged() {
     for name in ["klog-0.8.0", "klog-0.8.0-crashed"] {
         let fixture = fixture::extract(name);
         let topics_with = |line: &str| {
@@ -306,11 +307,45 @@ fn released_logs_keep_their_stored_defaults_and_protection() {
 }
 
 #[test]
+fn years_of_retention_delete_nothing_from_a_released_log_without_a_stated_limit() {
+    for name in RELEASES.into_iter().chain(STORES) {
+        let fixture = fixture::extract(name);
+        let home = Home::at(&fixture.dir)
+            .with_klog_defaults()
+            .set_broker("klog.unmanaged.topics", "manage")
+            .set_broker("log.cleaner.enable", false);
+        let manager = home.open();
+        let mut logs = manager.logs();
+        logs.retain(|log| {
+            let config = log.config();
+            let states = |key| config.overrides.get(key).is_some_and(|value| value != "-1");
+            // A queue deletes its finished jobs.
+            let is_queue = config.kind() == Some(TopicKind::Queue);
+            !states("retention.ms") && !states("retention.bytes") && !is_queue
+        });
+        assert!(!logs.is_empty(), "{name}");
+        let starts = || {
+            logs.iter()
+                .map(|log| log.start_offset())
+                .collect::<Vec<_>>()
+        };
+        let before = starts();
+        home.clock.advance(3650 * 86_400_000);
+        manager.tick().unwrap();
+        for outcome in manager.retain_logs(&logs, Pass::Apply).unwrap() {
+            outcome.unwrap();
+        }
+        assert_eq!(starts(), before, "{name}");
+        manager.close().unwrap();
+    }
+}
+
+#[test]
 fn inherited_retention_deletes_only_from_the_released_logs_that_allow_it() {
     for name in ["klog-0.8.0", "klog-0.8.0-crashed"] {
         for (properties, expected) in [
-            ("", "codec-only"),
-            // An explicit broker key applies unless the topic is protected.
+            ("", ""),
+            // An explicit broker key applies unless that release had protected the topic.
             (
                 "log.retention.ms=86400000",
                 "app-limited app-unlimited codec-only reverted",
@@ -322,7 +357,6 @@ fn inherited_retention_deletes_only_from_the_released_logs_that_allow_it() {
             let config = Arc::new(config.resolve().unwrap());
             let options = ManagerOptions::new(vec![fixture.dir.clone()], config);
             let manager = Manager::open(options).unwrap();
-            // Naming a log turns on Kafka's 7 days.
             let is_shortened = |topic: &&str| {
                 let log = manager.log(&TopicPartition::new(*topic, 0)).unwrap();
                 manager.retain(&log, Pass::Apply).unwrap().log_start > Offset(0)

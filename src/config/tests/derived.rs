@@ -77,7 +77,8 @@ fn a_broker_without_settings_has_kafkas_defaults() {
     );
     assert_eq!(
         (log.retention_ms, log.retention_bytes),
-        (Some(604_800_000), None)
+        (None, None),
+        "except that only a stated limit deletes"
     );
     assert_eq!((log.flush_messages, log.flush_ms), (i64::MAX, i64::MAX));
     assert_eq!(

@@ -98,11 +98,11 @@ const BROKER: &str = "
     transaction.partition.verification.enable BOOLEAN true - - dyn
     unclean.leader.election.enable BOOLEAN false - - dyn
     klog.max.open.files INT 0 0 -
-    klog.defaults STRING kafka - -
+    klog.defaults STRING application - -
     klog.unmanaged.topics STRING ignore - -
     klog.verify.on.open BOOLEAN false - -
     klog.on.corruption STRING truncate - -
-    klog.retention.on.roll BOOLEAN false - -
+    klog.retention.on.roll BOOLEAN true - -
     klog.dir.max.bytes LONG -1 -1 -
     klog.on.full STRING null - - dyn
     klog.roll.max.unsynced.segments INT 16 0 -
@@ -403,7 +403,7 @@ fn a_description_reads_as_lines() {
         text(Scope::Topic, "retention.ms"),
         "key: retention.ms\nscope: topic\ntype: LONG\ndefault: 604800000\nrange: at least -1\ndynamic: yes\n\
          broker keys: log.retention.ms, log.retention.minutes, log.retention.hours\n\
-         doc: Milliseconds for which records are kept; -1 for no limit.\n"
+         doc: Milliseconds for which records are kept; -1 for no limit. klog applies only a stated value, not this default of a broker.\n"
     );
     assert_eq!(
         text(Scope::Broker, "log.roll.hours"),

@@ -225,25 +225,14 @@ fn a_text_sets_broker_keys_and_overrides_and_warns_of_unknown_keys() {
     let mut config = ConfigSet::broker();
     config.set("log.retention.hours", "1").unwrap();
     let text = b"# a broker\nprocess.roles=broker,controller\nlog.dirs = /a,\\\n  /b\n\
-        log.retention.hour=3\ninternal.segment.bytes=100\ntopic.a.retention.ms=5\ntopic.a.b.delete.retention.ms=6\n\
-        topic.a.retention.mss=7\ntopic.a.cleanup.policy=compact,compact\nlog.segment.bytes=1\nlog.segment.bytes=2000000\n";
+        retention.hours=3\n\ntopic.a.retention.ms=5\ntopic.a.b.delete.retention.ms=6\n\
+        \ntopic.a.cleanup.policy=compact,compact\nlog.segment.bytes=1\nlog.segment.bytes=2000000\n";
     let warnings = config.load_properties(text).unwrap();
     let expect = [
         (
             5,
-            "log.retention.hour",
-            "Unknown broker config name: log.retention.hour; the nearest known one is log.retention.hours",
-        ),
-        (
-            6,
-            "internal.segment.bytes",
-            "Unknown broker config name: internal.segment.bytes; it is a topic key: set \
-             topic.<name>.internal.segment.bytes for one topic",
-        ),
-        (
-            9,
-            "topic.a.retention.mss",
-            "Unknown broker config name: topic.a.retention.mss; the nearest known one is topic.a.retention.ms",
+            "retention.hours",
+            "Unknown broker config name: retention.hours; the nearest known one is log.retention.hours",
         ),
         (
             10,
@@ -361,10 +350,9 @@ fn overrides_need_a_broker_configuration_and_a_name_that_a_topic_may_have() {
         ErrorKind::InvalidArgument
     );
     // A topic's own text knows no topics.
-    let warnings = topic
-        .load_properties(b"flush.ms=7\ntopic.t.flush.ms=8\n")
-        .unwrap();
-    assert_eq!(warnings.len(), 1);
+    topic.load_properties(b"flush.ms=7\n").unwrap();
+    let refused = topic.load_properties(b"topic.t.flush.ms=8\n");
+    assert_eq!(refused.unwrap_err().kind(), ErrorKind::UnknownConfig);
     assert_eq!(
         topic.topic_overrides().unwrap().get("flush.ms").as_deref(),
         Some("7")

@@ -98,7 +98,7 @@ fn consumed_and_reported_records_equal_those_written() {
 }
 
 #[test]
-fn delete_records_and_retention_at_open_count_from_the_slowest_group() {
+fn delete_records_and_retention_at_a_roll_count_from_the_slowest_group() {
     let home = Home::new().set(GROUPS, "a,b");
     let manager = home.open();
     let t = t0(&manager);
@@ -123,6 +123,7 @@ fn delete_records_and_retention_at_open_count_from_the_slowest_group() {
         .set("retention.bytes", 1)
         .set_broker("klog.retention.on.roll", true);
     let manager = home.open();
+    t0(&manager).roll().unwrap();
     assert_eq!(unread_deleted(&manager), 4);
     assert_eq!(skipped(&manager, "a", OffsetReset::Earliest), 7);
 }

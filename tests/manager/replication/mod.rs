@@ -23,8 +23,7 @@ fn open_with(fs: &SimFs, high_watermarks: HighWatermarks) -> Manager {
 }
 
 fn open_at(fs: &SimFs, dir: &str, high_watermarks: HighWatermarks) -> Manager {
-    let mut config = ConfigSet::broker();
-    config.set("log.retention.ms", "-1").unwrap();
+    let config = ConfigSet::broker();
     Manager::open(ManagerOptions {
         missing_dir: MissingDir::Create,
         fs: Arc::new(fs.clone()),
@@ -96,7 +95,8 @@ fn a_deletion_and_a_truncation_write_only_the_checkpoints_that_they_need() {
     };
     let delete = || _ = manager.delete_records(&log, Offset(7)).unwrap();
     assert_eq!(syncs_of(&fs, delete), 3);
-    assert_eq!(replace_from(45), 6);
+    // The first removal also makes the state of the manifest durable.
+    assert_eq!(replace_from(45), 7);
     // Each checkpoint that covers the removed records must be lowered.
     manager.checkpoint().unwrap();
     assert_eq!(replace_from(40), 8);
@@ -265,7 +265,7 @@ fn stopped_replica() -> SimFs {
 }
 
 #[test]
-fn a_replica_keeps_its_watermark_until_an_open_says_otherwise() {
+fn a_replica_keeps_its_watermark_until_it_is_released() {
     let fs = stopped_replica();
     let properties = klog::io::read_file(&fs, "/data/t-0/klog.properties".as_ref())
         .unwrap()
@@ -283,6 +283,14 @@ fn a_replica_keeps_its_watermark_until_an_open_says_otherwise() {
         (offsets(log, 0).len(), log.high_watermark()),
         (15, Offset(5))
     );
+    // An open without the flag commits nothing, whatever it appends.
+    fill(&t0(&manager), 1);
+    assert_eq!(t0(&manager).high_watermark(), Offset(5));
+    manager.truncate_exactly(log, Offset(15)).unwrap();
+    manager.close().unwrap();
+    let manager = open(&fs);
+    assert_eq!(t0(&manager).high_watermark(), Offset(5));
+    manager.release_high_watermark(&t0(&manager)).unwrap();
     assert_eq!(t0(&manager).high_watermark(), Offset(15));
 
     // It is an ordinary log now, whose checkpoint lags after a crash.

@@ -185,10 +185,10 @@ impl Replica {
             self.watermarks = vec![self.watermark()];
         }
         if random.once_in(4) {
-            // A run that never opens the log changes nothing. One that opens it without a flag raises the high watermark.
+            // A run changes nothing, whether it never opens the log or does so without a flag.
             self.manager = open(&self.fs);
             if random.once_in(3) {
-                self.watermarks = vec![t0(&self.manager).end_offset().0];
+                t0(&self.manager);
             }
             self.manager.checkpoint().unwrap();
             self.stop(*random.pick(&stops), random);

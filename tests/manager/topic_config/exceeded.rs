@@ -1,23 +1,23 @@
-//! Under Kafka's defaults a stated limit may not hold. A warning then names the cause and the setting.
+//! Under `klog.defaults=kafka` a stated limit may not hold. A warning then names the cause and the setting.
 
 use klog::io::Clock;
 use klog::types::TimestampMs;
 
-use super::{APPLICATION, DAY, Logger, MIB, MINUTE, Machine, left};
+use super::{DAY, KAFKA, Logger, MIB, MINUTE, Machine, left};
 use crate::support::engine::{NOW, offsets, t0};
 
 #[test]
 fn a_large_segment_is_named() {
     for (config, words) in [
-        ("", "lower segment.bytes"),
-        (APPLICATION, "newer segments are smaller"),
+        (KAFKA, "lower segment.bytes"),
+        ("", "newer segments are smaller"),
     ] {
         let machine = Machine::new();
         let manager = machine.open("");
         let log = t0(&manager);
         (0..79).for_each(|_| machine.add(&log, "k", 100_000));
         manager.close().unwrap();
-        let segment_bytes = if config.is_empty() {
+        let segment_bytes = if config == KAFKA {
             "topic.t.segment.bytes=8000000"
         } else {
             ""
@@ -35,7 +35,7 @@ fn a_large_segment_is_named() {
 #[test]
 fn a_long_segment_is_named_only_once_it_is_long() {
     let machine = Machine::new();
-    let manager = machine.open(&format!("topic.t.retention.ms={DAY}"));
+    let manager = machine.open(&format!("{KAFKA} topic.t.retention.ms={DAY}"));
     let (log, mut logger) = (t0(&manager), Logger::of(&manager));
     for hour in 0..30 {
         assert_eq!(logger.all().is_empty(), hour <= 7, "{hour}");
@@ -49,7 +49,7 @@ fn a_long_segment_is_named_only_once_it_is_long() {
 #[test]
 fn a_future_timestamp_is_named() {
     let machine = Machine::new();
-    let config = format!("topic.t.retention.ms={DAY}");
+    let config = format!("{KAFKA} topic.t.retention.ms={DAY}");
     machine.advance(3650);
     let manager = machine.open(&config);
     machine.add_segment(&t0(&manager), 1);
@@ -66,7 +66,7 @@ fn a_future_timestamp_is_named() {
 fn a_quiet_log_that_misses_its_compaction_lag_is_named() {
     let machine = Machine::new();
     let manager = machine.open(&format!(
-        "topic.t.cleanup.policy=compact topic.t.max.compaction.lag.ms={DAY}"
+        "{KAFKA} topic.t.cleanup.policy=compact topic.t.max.compaction.lag.ms={DAY}"
     ));
     let (log, mut logger) = (t0(&manager), Logger::of(&manager));
     machine.add(&log, "k", 1);
@@ -78,36 +78,30 @@ fn a_quiet_log_that_misses_its_compaction_lag_is_named() {
 }
 
 #[test]
-fn runs_that_end_before_a_pass_are_named() {
-    for (limit, words) in [
-        (format!("retention.bytes={MIB}"), "despite retention.bytes"),
-        (format!("retention.ms={DAY}"), "despite retention.ms"),
+fn runs_that_end_before_a_cleaner_pass_are_named() {
+    let machine = Machine::new();
+    for run in 0..8 {
+        let manager = machine.open(&format!(
+            "{KAFKA} topic.t.cleanup.policy=compact topic.t.segment.bytes={MIB}"
+        ));
+        let (log, mut logger) = (t0(&manager), Logger::of(&manager));
         // The cleaner's turn at the start of each run finds the log paused.
-        ("cleanup.policy=compact".to_owned(), "not compacted"),
-    ] {
-        let machine = Machine::new();
-        for run in 0..8 {
-            let manager = machine.open(&format!(
-                "log.retention.ms=-1 topic.t.{limit} topic.t.segment.bytes={MIB}"
-            ));
-            let (log, mut logger) = (t0(&manager), Logger::of(&manager));
-            manager.pause_cleaning(log.partition()).unwrap();
-            manager.tick().unwrap();
-            (0..20).for_each(|_| machine.add(&log, "k", 100_000));
-            manager.close().unwrap();
-            match run {
-                0 => assert_eq!(logger.all(), [""; 0]),
-                7 => logger.assert_once(&[words, "this run ended before"]),
-                _ => {}
-            }
-            machine.advance(1);
+        manager.pause_cleaning(log.partition()).unwrap();
+        manager.tick().unwrap();
+        (0..20).for_each(|_| machine.add(&log, "k", 100_000));
+        manager.close().unwrap();
+        match run {
+            0 => assert_eq!(logger.all(), [""; 0]),
+            7 => logger.assert_once(&["not compacted", "this run ended before"]),
+            _ => {}
         }
+        machine.advance(1);
     }
 }
 
 #[test]
 fn a_corrupt_batch_stops_compaction_only_until_retention_has_deleted_it() {
-    for setting in ["", APPLICATION] {
+    for setting in ["", KAFKA] {
         let config = format!(
             "{setting} topic.t.cleanup.policy=compact,delete topic.t.retention.ms={}",
             2 * DAY

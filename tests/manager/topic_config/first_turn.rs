@@ -1,4 +1,4 @@
-//! `klog.retention.on.roll` waits until the program has had the chance to replace a stored configuration.
+//! Retention waits until the program has had the chance to replace a stored configuration.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,8 +11,6 @@ use klog::types::{Offset, TopicPartition};
 
 use super::{Machine, eventually, left, overrides};
 use crate::support::engine::{fill, log, t0};
-
-const ON_ROLL: &str = "klog.retention.on.roll=true";
 
 /// A machine on which the 1,000 records of `t-0` have expired, and `kept-0` never expires.
 fn after_downtime(policy: &str) -> Machine {
@@ -34,7 +32,7 @@ fn left_in_t(manager: &Manager) -> i64 {
 #[test]
 fn a_longer_retention_that_arrives_before_the_log_is_opened_keeps_its_records() {
     let machine = after_downtime("delete");
-    let manager = machine.open(ON_ROLL);
+    let manager = machine.open("");
     fill(&log(&manager, "kept-0"), 1);
     manager
         .set_topic_config("t", &overrides("retention.ms=-1"))
@@ -46,31 +44,34 @@ fn a_longer_retention_that_arrives_before_the_log_is_opened_keeps_its_records() 
 
 #[test]
 fn retention_precedes_the_first_append() {
-    let manager = after_downtime("delete").open(ON_ROLL);
+    let manager = after_downtime("delete").open("");
     assert_eq!(left_in_t(&manager), 1000);
     fill(&manager.logs()[1], 1);
     assert_eq!(left_in_t(&manager), 1);
 }
 
 #[test]
-fn other_logs_follow_at_the_first_roll_tick_or_close() {
-    let turns: [fn(&Manager); 4] = [
+fn other_logs_wait_for_the_first_periodic_pass() {
+    let calls: [fn(&Manager); 4] = [
         |manager| fill(&log(manager, "kept-0"), 10),
         |manager| assert!(log(manager, "kept-0").roll().is_ok()),
         |manager| assert!(manager.tick().is_ok()),
         |manager| manager.close().unwrap(),
     ];
-    for turn in turns {
+    for call in calls {
         let machine = after_downtime("delete");
-        let manager = machine.open(ON_ROLL);
-        turn(&manager);
+        let manager = machine.open("");
+        call(&manager);
         manager.abandon();
-        assert_eq!(left_in_t(&machine.open("")), 0);
+        let manager = machine.open("");
+        assert_eq!(left_in_t(&manager), 1000);
+        machine.rest(&manager);
+        assert_eq!(left_in_t(&manager), 0);
     }
 }
 
 #[test]
-fn other_logs_follow_when_a_call_finds_the_disk_full() {
+fn an_opened_log_gives_up_its_expired_records_when_a_call_finds_the_disk_full() {
     let calls: [fn(&Manager); 4] = [
         |manager| fill(&log(manager, "kept-0"), 1),
         |manager| drop(log(manager, "new-0")),
@@ -88,7 +89,8 @@ fn other_logs_follow_when_a_call_finds_the_disk_full() {
     ];
     for call in calls {
         let machine = after_downtime("delete");
-        let manager = machine.open(ON_ROLL);
+        let manager = machine.open("");
+        t0(&manager);
         let files = machine.disk.files_below(Path::new("/"));
         machine
             .disk
@@ -101,9 +103,7 @@ fn other_logs_follow_when_a_call_finds_the_disk_full() {
 #[test]
 fn retention_of_one_log_and_a_synced_append_spare_the_others() {
     let machine = after_downtime("delete");
-    let manager = machine.open(&format!(
-        "{ON_ROLL} topic.u.retention.ms=1 topic.u.flush.messages=1"
-    ));
+    let manager = machine.open("topic.u.retention.ms=1 topic.u.flush.messages=1");
     let u = log(&manager, "u-0");
     fill(&u, 1);
     assert_eq!(
@@ -116,7 +116,7 @@ fn retention_of_one_log_and_a_synced_append_spare_the_others() {
 #[test]
 fn background_threads_wait_for_the_first_retention_task() {
     let machine = after_downtime("compact,delete");
-    let manager = Arc::new(machine.open(ON_ROLL));
+    let manager = Arc::new(machine.open(""));
     // Dropping it waits for the first turn of each thread.
     drop(Background::start(&manager, Arc::default()).unwrap());
     assert_eq!(left_in_t(&manager), 1000);

@@ -1,4 +1,4 @@
-//! `flush.ms` alone bounds what a power cut can take, with ticks and with the background thread.
+//! `flush.ms`, or its default, bounds what a power cut can take, with ticks and with the background thread.
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use klog::io::sim::{Fault, OpKind};
 use klog::service::Background;
 use klog::types::Offset;
 
-use super::{Machine, eventually, overrides};
-use crate::support::engine::{fill, t0};
+use super::{KAFKA, Machine, eventually, overrides};
+use crate::support::engine::{fill, log, t0};
 
 /// The fewest records of `t-0` that survive a power cut now.
 fn surviving(machine: &Machine) -> i64 {
@@ -113,4 +113,69 @@ fn an_explicit_scheduler_interval_keeps_the_schedule_of_kafka() {
         manager.tick().unwrap();
         assert_eq!(log.recovery_point(), Offset(flushed));
     }
+}
+
+#[test]
+fn without_a_key_an_append_is_synced_after_a_second() {
+    for (properties, is_synced) in [
+        ("", true),
+        ("topic.t.flush.messages=100", true),
+        ("topic.t.flush.ms=2000", false),
+        ("topic.t.flush.ms=9223372036854775807", false),
+        (KAFKA, false),
+    ] {
+        let machine = Machine::new();
+        let manager = machine.open(properties);
+        let log = t0(&manager);
+        fill(&log, 1);
+        machine.clock.advance(999);
+        manager.tick().unwrap();
+        assert_eq!(log.recovery_point(), Offset(0));
+        machine.clock.advance(1);
+        manager.tick().unwrap();
+        assert_eq!(log.recovery_point() == Offset(1), is_synced, "{properties}");
+        assert!(!is_synced || surviving(&machine) == 1);
+    }
+}
+
+#[test]
+fn the_default_interval_grows_with_the_active_logs_up_to_30_seconds() {
+    for (count, longest_ms) in [(40, 1000), (400, 10_000), (1500, 30_000)] {
+        let machine = Machine::new();
+        let manager = machine.open("");
+        let logs: Vec<_> = (0..count)
+            .map(|number| log(&manager, &format!("t-{number}")))
+            .collect();
+        logs.iter().for_each(|log| fill(log, 1));
+        let mut waited_ms = 0;
+        while logs.iter().any(|log| log.recovery_point() == Offset(0)) {
+            machine.clock.advance(500);
+            waited_ms += 500;
+            manager.tick().unwrap();
+        }
+        assert_eq!(waited_ms, longest_ms);
+    }
+}
+
+#[test]
+fn background_syncs_write_no_zeros_ahead_and_end_when_the_appends_do() {
+    let machine = Machine::new();
+    let manager = machine.open("");
+    let log = t0(&manager);
+    for _ in 0..30 {
+        fill(&log, 1);
+        machine.clock.advance(1000);
+        manager.tick().unwrap();
+    }
+    let file = machine.read("/a/t-0/00000000000000000000.log");
+    assert_eq!(file.len() as u64, log.size_bytes());
+    // The checkpoints follow within a minute.
+    machine.rest(&manager);
+    let before = machine.disk.counts();
+    (0..15).for_each(|_| machine.rest(&manager));
+    let after = machine.disk.counts();
+    assert_eq!(
+        (after.syncs, after.dir_syncs, after.changes),
+        (before.syncs, before.dir_syncs, before.changes)
+    );
 }

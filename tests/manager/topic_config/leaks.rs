@@ -43,7 +43,7 @@ fn deleted_files_are_removed_by_later_calls_on_any_log() {
     ];
     for call in calls {
         let machine = Machine::new();
-        let manager = machine.open("");
+        let manager = machine.open("log.segment.delete.delay.ms=60000");
         delete_a_segment(&machine, &manager);
         fill(&log(&manager, "u-0"), 1);
         fill(&log(&manager, "v-0"), 1);
@@ -73,7 +73,7 @@ fn without_a_delay_the_deleting_call_removes_the_files() {
 #[test]
 fn retention_on_roll_does_not_wait_for_the_delay() {
     let machine = Machine::new();
-    let manager = machine.open("klog.retention.on.roll=true");
+    let manager = machine.open("topic.t.file.delete.delay.ms=60000 topic.t.retention.bytes=9000");
     let t = t0(&manager);
     fill(&t, 1);
     manager.truncate_fully(&t, t.end_offset(), None).unwrap();

@@ -1,17 +1,23 @@
-//! A topic keeps its configuration, and nothing is deleted under a rule that nobody chose.
+//! A topic keeps its configuration, and only a stated limit deletes.
 
-mod application;
+mod bounds;
+mod defaults;
+mod dir_limit;
 mod exceeded;
 mod first_turn;
 mod flush_ms;
 mod leaks;
+mod lookups;
 mod model;
+mod producers;
 mod rules;
 mod same_name;
 mod size_limit;
 mod stored;
+mod tombstones;
 mod unknown_keys;
 mod warnings;
+mod yielding;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -124,6 +130,12 @@ fn eventually(condition: impl Fn() -> bool) {
     }
 }
 
+/// Copies `source` while its manager may be open.
+fn back_up(source: &Path, copy: &Path) {
+    let job = klog::Job::backup(Arc::new(klog::RealFs), source, copy).unwrap();
+    job.wait(klog::Deadline::NEVER).unwrap();
+}
+
 fn left(log: &Log) -> i64 {
     log.end_offset() - log.start_offset()
 }
@@ -156,7 +168,7 @@ fn warnings(manager: &Manager, text: &str) -> usize {
 
 const MINUTE: i64 = 60_000;
 const MIB: u64 = 1 << 20;
-const APPLICATION: &str = "klog.defaults=application";
+const KAFKA: &str = "klog.defaults=kafka";
 
 impl Machine {
     /// Appends one record with the present time and a value of `bytes`.

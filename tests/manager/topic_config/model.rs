@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use klog::io::Clock;
 use klog::manager::{Manager, Pass};
 
-use super::{DAY, Machine, left, overrides};
+use super::{DAY, KAFKA, Machine, left, overrides};
 use crate::support::engine::log;
 use crate::support::random::Random;
 
@@ -47,61 +47,40 @@ fn text(prefix: &str, keys: &Keys) -> String {
 struct Model {
     topic: Keys,
     broker: Keys,
-    protected: Vec<&'static str>,
-    /// Whether this run passed a topic configuration or asked for `manage`.
-    is_requested: bool,
     /// The timestamps of each partition's records.
     partitions: Vec<VecDeque<i64>>,
 }
 
 impl Model {
-    fn inherited(&self, key: &str) -> i64 {
-        *self
-            .broker
-            .get(key)
-            .unwrap_or(if key == AGE { &(7 * DAY) } else { &-1 })
-    }
-
-    fn replace(&mut self, new: Keys) {
-        if [POLICY, AGE]
-            .iter()
-            .any(|key| new.contains_key(key) && new.get(key) != self.topic.get(key))
-        {
-            self.protected.clear();
-        } else if self.topic.get(POLICY) == Some(&COMPACT) && !new.contains_key(POLICY) {
-            self.protected = vec![AGE, SIZE];
-        }
+    /// Returns whether the topic has got a limit of -1 that `new` does not state.
+    fn replace(&mut self, mut new: Keys) -> bool {
+        let stated = new.len();
+        let omits_policy = self.topic.get(POLICY) == Some(&COMPACT) && !new.contains_key(POLICY);
         for key in [AGE, SIZE] {
-            let inherited = self.inherited(key).cast_unsigned();
-            if self
-                .topic
-                .get(key)
-                .is_some_and(|&old| old == -1 || old.cast_unsigned() > inherited)
-            {
-                self.protected.push(key);
+            let inherited = self.broker.get(key).unwrap_or(&-1).cast_unsigned();
+            let old = self.topic.get(key);
+            let kept_more = old.is_some_and(|&old| old == -1 || old.cast_unsigned() > inherited);
+            if omits_policy || kept_more {
+                new.entry(key).or_insert(-1);
             }
         }
-        self.protected.retain(|key| !new.contains_key(key));
-        (self.topic, self.is_requested) = (new, true);
+        self.topic = new;
+        self.topic.len() > stated
     }
 
     fn alter(&mut self, set: Keys, delete: &[&str]) {
-        self.protected
-            .retain(|key| ![POLICY, AGE, key].iter().any(|key| set.contains_key(key)));
         self.topic.retain(|key, _| !delete.contains(key));
         self.topic.extend(set);
     }
 
-    fn limit(&self, key: &'static str, is_named: bool) -> Option<i64> {
-        let is_chosen = is_named || self.is_requested || self.broker.contains_key(key);
-        let inherited = (is_chosen && !self.protected.contains(&key)).then(|| self.inherited(key));
-        let limit = self.topic.get(key).copied().or(inherited);
+    fn limit(&self, key: &'static str) -> Option<i64> {
+        let limit = self.topic.get(key).or(self.broker.get(key)).copied();
         limit.filter(|&limit| limit >= 0 && self.topic.get(POLICY) != Some(&COMPACT))
     }
 
     /// Returns how many records expired.
-    fn retain(&mut self, now: i64, is_named: bool) -> usize {
-        let (age, size) = (self.limit(AGE, is_named), self.limit(SIZE, is_named));
+    fn retain(&mut self, now: i64) -> usize {
+        let (age, size) = (self.limit(AGE), self.limit(SIZE));
         let mut expired = 0;
         for records in &mut self.partitions {
             while let Some(oldest) = records.front()
@@ -118,12 +97,12 @@ impl Model {
 
     fn open(&mut self, machine: &Machine, random: &mut Random) -> Manager {
         self.broker = any_keys(random, &[AGE, SIZE]);
-        self.is_requested = random.once_in(5);
         let mut properties = vec![text("log.", &self.broker)];
-        properties.extend(
-            self.is_requested
-                .then(|| "klog.unmanaged.topics=manage".to_owned()),
-        );
+        for option in ["klog.unmanaged.topics=manage", KAFKA] {
+            if random.once_in(5) {
+                properties.push(option.to_owned());
+            }
+        }
         let passed = any_keys(random, &[POLICY, AGE, SIZE]);
         if random.once_in(2) && !passed.is_empty() {
             properties.push(text("topic.t.", &passed));
@@ -136,7 +115,7 @@ impl Model {
 #[test]
 fn a_record_disappears_only_under_a_stated_rule() {
     let mut random = Random::from_env("a_record_disappears_only_under_a_stated_rule");
-    let (mut expired, mut protected) = (0, 0);
+    let (mut expired, mut lifted) = (0, 0);
     for history in 0..60 {
         let (mut machine, mut model) = (Machine::new(), Model::default());
         let mut manager = model.open(&machine, &mut random);
@@ -150,7 +129,7 @@ fn a_record_disappears_only_under_a_stated_rule() {
                     manager
                         .set_topic_config("t", &overrides(&text("", &keys)))
                         .unwrap();
-                    model.replace(keys);
+                    lifted += usize::from(model.replace(keys));
                 }
                 2 => {
                     let mut delete = vec![*random.pick(&[POLICY, AGE, SIZE])];
@@ -182,8 +161,7 @@ fn a_record_disappears_only_under_a_stated_rule() {
                 }
             }
             manager.retain_all(Pass::Apply).unwrap();
-            expired += model.retain(now, is_named);
-            protected += usize::from(!model.protected.is_empty());
+            expired += model.retain(now);
             for (log, records) in manager.logs().iter().zip(&model.partitions) {
                 assert_eq!(log.config().overrides, overrides(&text("", &model.topic)));
                 assert_eq!(
@@ -195,7 +173,7 @@ fn a_record_disappears_only_under_a_stated_rule() {
         }
     }
     assert!(
-        expired > 1000 && protected > 300,
-        "{expired} records expired, {protected} steps were protected"
+        expired > 1000 && lifted > 50,
+        "{expired} records expired, {lifted} replacements lifted a limit"
     );
 }

@@ -51,49 +51,23 @@ fn a_restarted_topic_keeps_its_records_through_ordinary_calls() {
 }
 
 #[test]
-fn protection_is_reported_and_ends_when_policy_or_retention_is_stated() {
-    for stated in ["cleanup.policy=delete", "retention.ms=1000"] {
+fn an_omitted_policy_lifts_the_limits_until_they_are_stated_or_deleted() {
+    for (set, delete) in [("retention.ms=1000", &[][..]), ("", &["retention.ms"])] {
         let machine = Machine::with_topic("topic.t.cleanup.policy=compact");
         machine.open("topic.t.flush.ms=5").close().unwrap();
-        let manager = machine.open("log.retention.bytes=1 log.retention.ms=1");
-        assert_eq!(t0(&manager).config().overrides, overrides("flush.ms=5"));
-        assert_eq!(warnings(&manager, "protected"), 1);
+        let manager = machine.open("log.retention.bytes=1 log.retention.ms=1 topic.t.flush.ms=6");
+        assert_eq!(
+            t0(&manager).config().overrides,
+            overrides("flush.ms=6 retention.ms=-1 retention.bytes=-1")
+        );
+        assert_eq!(warnings(&manager, "keeps retention.ms=-1"), 1);
+        assert_eq!(warnings(&manager, "keeps retention.bytes=-1"), 1);
         assert_eq!(machine.left_after_8_days(&manager), 1000);
         manager
-            .alter_topic_config("t", &overrides(stated), &[])
+            .alter_topic_config("t", &overrides(set), delete)
             .unwrap();
         assert_eq!(machine.left_after_8_days(&manager), 0);
     }
-}
-
-#[test]
-fn the_built_in_retention_applies_only_on_request_and_warns_once() {
-    for (properties, expected) in [
-        ("", (10, 0)),
-        ("log.retention.bytes=2000000000", (10, 0)),
-        ("topic.t.flush.ms=5", (0, 1)),
-        (MANAGE, (0, 1)),
-    ] {
-        let machine = Machine::new();
-        let manager = machine.open(properties);
-        machine.add_segment(&t0(&manager), 10);
-        log(&manager, "t-1");
-        manager
-            .alter_topic_config("t", &overrides("segment.ms=5"), &[])
-            .unwrap();
-        assert_eq!(
-            (
-                machine.left_after_8_days(&manager),
-                warnings(&manager, "7 days")
-            ),
-            expected,
-            "{properties}"
-        );
-        manager.retain(&t0(&manager), Pass::Apply).unwrap();
-        assert_eq!((left(&t0(&manager)), warnings(&manager, "7 days")), (0, 1));
-    }
-    let machine = Machine::with_topic("topic.t.flush.ms=5");
-    assert_eq!(machine.left_after_8_days(&machine.open("")), 1000);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use klog::manager::CleanOptions;
 use klog::{ConfigSet, ErrorKind, TopicPartition};
 
-use super::{DAY, Logger, MINUTE, Machine, warnings};
+use super::{DAY, KAFKA, Logger, MINUTE, Machine, warnings};
 use crate::support::engine::t0;
 
 fn name() -> TopicPartition {
@@ -49,12 +49,12 @@ fn the_pauses_of_a_log_end_with_it() {
 #[test]
 fn a_new_topic_gets_the_warnings_that_a_deleted_one_has_had() {
     let machine = Machine::new();
-    let manager = machine.open(&format!("topic.t.retention.ms={DAY}"));
-    let mut misspelt = ConfigSet::topic();
-    misspelt
-        .load_properties(format!("retention.ms={DAY}\nno.such.key=1").as_bytes())
+    let manager = machine.open(&format!("{KAFKA} topic.t.retention.ms={DAY}"));
+    let mut outdated = ConfigSet::topic();
+    outdated
+        .load_properties(format!("retention.ms={DAY}\nmessage.format.version=3.0").as_bytes())
         .unwrap();
-    let misspelt = misspelt.topic_overrides().unwrap();
+    let outdated = outdated.topic_overrides().unwrap();
     for round in 1..=2 {
         let (log, mut logger) = (t0(&manager), Logger::of(&manager));
         for _ in 0..30 {
@@ -63,8 +63,8 @@ fn a_new_topic_gets_the_warnings_that_a_deleted_one_has_had() {
             manager.tick().unwrap();
         }
         logger.assert_once(&["outlive retention.ms"]);
-        manager.set_topic_config("t", &misspelt).unwrap();
-        assert_eq!(warnings(&manager, "no.such.key"), round);
+        manager.set_topic_config("t", &outdated).unwrap();
+        assert_eq!(warnings(&manager, "message.format.version"), round);
         manager.delete_log(&name()).unwrap();
     }
 }

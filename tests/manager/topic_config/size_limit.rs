@@ -2,11 +2,11 @@
 
 use klog::log::Log;
 
-use super::{Machine, left, warnings};
+use super::{KAFKA, Machine, left, warnings};
 use crate::support::engine::{fill, offsets, t0};
 
 const LIMIT: &str = "topic.t.retention.bytes=4000 topic.t.internal.segment.bytes=1000";
-const ON_ROLL: &str = "klog.retention.on.roll=true";
+const KAFKA_ON_ROLL: &str = "klog.defaults=kafka klog.retention.on.roll=true";
 
 /// The bytes in `.log` and `.log.deleted` files.
 fn bytes_on_disk(machine: &Machine, log: &Log) -> usize {
@@ -22,8 +22,9 @@ fn the_limit_holds_without_ticks_in_every_run() {
     for policy in ["delete", "compact,delete"] {
         let machine = Machine::new();
         for properties in [
-            &format!("{ON_ROLL} {LIMIT} topic.t.cleanup.policy={policy}"),
-            ON_ROLL,
+            &format!("{LIMIT} topic.t.cleanup.policy={policy}"),
+            "",
+            KAFKA_ON_ROLL,
         ] {
             let manager = machine.open(properties);
             let log = t0(&manager);
@@ -39,30 +40,43 @@ fn the_limit_holds_without_ticks_in_every_run() {
 }
 
 #[test]
-fn retention_runs_at_open_and_after_an_explicit_roll() {
-    let machine = Machine::with_topic("topic.t.retention.ms=1000");
-    machine.advance(1);
-    let manager = machine.open(ON_ROLL);
-    let log = t0(&manager);
-    assert_eq!((left(&log), bytes_on_disk(&machine, &log)), (0, 0));
-    machine.add_segment(&log, 5);
-    machine.advance(1);
-    machine.add_segment(&log, 3);
-    assert_eq!(left(&log), 3);
+fn retention_runs_before_the_first_append_and_after_an_explicit_roll() {
+    for properties in ["", KAFKA_ON_ROLL] {
+        let machine = Machine::with_topic("topic.t.retention.ms=1000");
+        machine.advance(1);
+        let manager = machine.open(properties);
+        let log = t0(&manager);
+        machine.add(&log, "k", 1);
+        assert_eq!(left(&log), 1);
+        assert!(bytes_on_disk(&machine, &log) < 100);
+        machine.add_segment(&log, 5);
+        machine.advance(1);
+        machine.add_segment(&log, 3);
+        assert_eq!(left(&log), 3);
+    }
+}
 
-    let unstated = Machine::with_topic("");
-    unstated.advance(8);
-    assert_eq!(left(&t0(&unstated.open(ON_ROLL))), 1000);
+#[test]
+fn a_roll_frees_the_segments_of_deleted_records_in_a_log_without_a_limit() {
+    let machine = Machine::with_topic("");
+    let manager = machine.open("");
+    let log = t0(&manager);
+    manager.delete_records(&log, log.end_offset()).unwrap();
+    machine.add_segment(&log, 1);
+    assert!(bytes_on_disk(&machine, &log) < 100);
 }
 
 #[test]
 fn a_power_cut_during_retention_leaves_no_gap() {
     let machine = Machine::new();
-    let manager = machine.open(LIMIT);
+    let manager = machine.open(&format!("{KAFKA} {LIMIT}"));
     fill(&t0(&manager), 120);
     manager.close().unwrap();
     machine.disk.record_moments();
-    let start = t0(&machine.open(ON_ROLL)).start_offset();
+    let manager = machine.open("");
+    let log = t0(&manager);
+    log.roll().unwrap();
+    let start = log.start_offset();
     assert!(start.0 > 40);
     for (seed, moment) in (0..).zip(machine.disk.take_moments()) {
         let manager = Machine::on(moment.after_power_cut(seed)).open("");
@@ -77,18 +91,9 @@ fn a_power_cut_during_retention_leaves_no_gap() {
 
 #[test]
 fn a_limit_that_cannot_hold_is_reported_once() {
-    let manager = Machine::new().open("log.retention.bytes=4194304");
-    t0(&manager);
-    assert_eq!(warnings(&manager, "lower segment.bytes"), 1);
-    for ticks in [false, true] {
-        let manager = Machine::new().open(LIMIT);
-        if ticks {
-            manager.tick().unwrap();
-        }
-        fill(&t0(&manager), 200);
-        assert_eq!(
-            warnings(&manager, "klog.retention.on.roll"),
-            usize::from(!ticks)
-        );
+    for (properties, expected) in [("", 0), (KAFKA, 1), ("log.segment.bytes=1000000000", 1)] {
+        let manager = Machine::new().open(&format!("{properties} log.retention.bytes=4194304"));
+        t0(&manager);
+        assert_eq!(warnings(&manager, "lower segment.bytes"), expected);
     }
 }

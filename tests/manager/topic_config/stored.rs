@@ -25,9 +25,8 @@ fn version_1_keeps_opening() {
     let manager = machine.open("log.retention.ms=1");
     assert_eq!(
         t0(&manager).config().overrides,
-        overrides("max.message.bytes=500000 retention.bytes=2000000000")
+        overrides("max.message.bytes=500000 retention.bytes=2000000000 retention.ms=-1")
     );
-    assert_eq!(warnings(&manager, "protected"), 1);
     assert_eq!(machine.left_after_8_days(&manager), 1000);
 }
 
@@ -169,7 +168,7 @@ fn a_corrupt_file_means_no_deletion_and_a_warning() {
             assert_eq!(machine.read(FILE), content);
         }
     }
-    let manager = machine.open("topic.t.cleanup.policy=delete");
+    let manager = machine.open("log.retention.ms=1 topic.t.cleanup.policy=delete");
     assert_eq!(machine.left_after_8_days(&manager), 1000);
     manager
         .set_topic_config("t", &overrides("retention.ms=5"))

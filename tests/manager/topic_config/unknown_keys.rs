@@ -1,10 +1,9 @@
-//! A key that a properties text loses, to a typing error or to a byte-order mark, never makes a log delete its records.
+//! A properties text loses no key of klog's, to a typing error or to a byte-order mark.
 
 use klog::ErrorKind;
-use klog::config::{ConfigSet, TopicOverrides};
-use klog::manager::{Manager, Pass};
+use klog::config::ConfigSet;
 
-use super::{APPLICATION, DAY, Logger, Machine, left, overrides};
+use super::{KAFKA, Logger, Machine, overrides};
 use crate::support::engine::t0;
 
 const MARK: &str = "\u{feff}";
@@ -15,167 +14,62 @@ fn loaded(mut set: ConfigSet, text: &str) -> ConfigSet {
     set
 }
 
-fn topic_text(text: &str) -> TopicOverrides {
-    loaded(ConfigSet::topic(), text).topic_overrides().unwrap()
-}
-
-fn open(machine: &Machine, text: &str) -> Manager {
-    machine.open_with(&loaded(ConfigSet::broker(), text))
-}
-
 #[test]
-fn an_unknown_key_of_a_topic_is_reported_and_suspends_the_7_days() {
-    type Passing = fn(&Machine) -> Manager;
-    let ways: [Passing; 4] = [
-        |machine| {
-            let manager = machine.open("");
-            manager
-                .set_topic_config("t", &topic_text("cleanup.polcy=compact"))
-                .unwrap();
-            manager
-        },
-        |machine| {
-            let manager = machine.open("");
-            manager.set_topic_config("t", &overrides("")).unwrap();
-            manager
-                .set_topic_config("t", &topic_text("cleanup.polcy=compact"))
-                .unwrap();
-            manager
-        },
-        |machine| {
-            let manager = machine.open("topic.t.compression.type=lz4");
-            manager
-                .alter_topic_config("t", &topic_text("cleanup.polcy=compact"), &[])
-                .unwrap();
-            manager
-        },
-        |machine| {
-            open(
-                machine,
-                "topic.t.cleanup.polcy=compact topic.t.compression.type=lz4",
-            )
-        },
-    ];
-    for (way, pass) in ways.into_iter().enumerate() {
-        for exists in [true, false] {
-            // Only an existing topic can be altered.
-            let machine = if exists || way == 2 {
-                Machine::with_topic("")
-            } else {
-                Machine::new()
-            };
-            let manager = pass(&machine);
-            machine.add_segment(&t0(&manager), 1);
-            let records = left(&t0(&manager));
-            assert_eq!(machine.left_after_8_days(&manager), records);
-            let mut logger = Logger::of(&manager);
-            logger.assert_once(&["line 1", "cleanup.polcy", "cleanup.policy"]);
-            logger.assert_once(&["7 days is suspended", "state retention.ms"]);
-            manager.close().unwrap();
-
-            let manager = machine.open("");
-            manager.retain(&t0(&manager), Pass::Apply).unwrap();
-            assert_eq!(left(&t0(&manager)), records);
-            manager
-                .set_topic_config("t", &overrides(&format!("retention.ms={DAY}")))
-                .unwrap();
-            assert_eq!(machine.left_after_8_days(&manager), 0);
-        }
-    }
-}
-
-#[test]
-fn under_kafkas_defaults_a_key_after_a_byte_order_mark_stays_unknown() {
-    let machine = Machine::with_topic("");
-    let manager = machine.open("");
-    manager
-        .set_topic_config("t", &topic_text(&format!("{MARK}retention.ms=1")))
-        .unwrap();
-    assert_eq!(machine.left_after_8_days(&manager), 1000);
-    Logger::of(&manager).assert_once(&["retention.ms follows a byte-order mark"]);
-
+fn a_byte_order_mark_is_ignored() {
     for text in [
-        "log.retention.ms=1",
-        "topic.t.retention.ms=1",
-        "topic.t.retention.ms=-1 topic.t.flush.ms=9",
+        format!("{MARK}log.retention.ms=5"),
+        format!("{MARK}topic.t.retention.ms=5 {KAFKA}"),
+        format!("{MARK}#comment log.retention.ms=5"),
     ] {
-        let machine = Machine::with_topic("");
-        let manager = open(&machine, &format!("{MARK}{text}"));
-        assert_eq!(machine.left_after_8_days(&manager), 1000, "{text}");
-        Logger::of(&manager).assert_once(&["retention.ms follows a byte-order mark"]);
-    }
-}
-
-#[test]
-fn the_application_defaults_ignore_a_byte_order_mark() {
-    let age = |set: &ConfigSet| {
-        let resolved = set.resolve().unwrap();
+        let resolved = loaded(ConfigSet::broker(), &text).resolve().unwrap();
         assert_eq!(resolved.warnings, []);
-        resolved.log_config("t").retention_ms
-    };
-    for text in [
-        format!("{MARK}log.retention.ms=5 {APPLICATION}"),
-        format!("{MARK}topic.t.retention.ms=5 {APPLICATION}"),
-        format!("{MARK}{APPLICATION} log.retention.ms=5"),
-        format!("{MARK}#comment {APPLICATION} log.retention.ms=5"),
-    ] {
-        assert_eq!(age(&loaded(ConfigSet::broker(), &text)), Some(5), "{text}");
+        assert_eq!(resolved.log_config("t").retention_ms, Some(5), "{text}");
     }
-    // The marked line takes its place among the other values of its key.
-    let earlier = loaded(
-        ConfigSet::broker(),
-        &format!("{APPLICATION} log.retention.ms=4"),
+    let topic = loaded(ConfigSet::topic(), &format!("{MARK}retention.ms=5"));
+    assert_eq!(
+        topic.topic_overrides().unwrap(),
+        overrides("retention.ms=5")
     );
-    let marked = loaded(earlier, &format!("{MARK}log.retention.ms=5"));
-    assert_eq!(age(&marked), Some(5));
-    assert_eq!(age(&loaded(marked, "log.retention.ms=6")), Some(6));
-
-    let manager = Machine::new().open(APPLICATION);
-    manager
-        .set_topic_config("t", &topic_text(&format!("{MARK}retention.ms=5")))
-        .unwrap();
-    assert_eq!(t0(&manager).config().retention_ms, Some(5));
-    assert_eq!(Logger::of(&manager).all(), [""; 0]);
-    let refused = manager.set_topic_config("t", &topic_text(&format!("{MARK}retention.ms=x")));
-    assert_eq!(refused.unwrap_err().kind(), ErrorKind::InvalidConfig);
 }
 
 #[test]
-fn the_application_defaults_refuse_an_unknown_key_and_name_the_nearest() {
-    let machine = Machine::with_topic(APPLICATION);
-    let manager = machine.open(APPLICATION);
-    let topic = topic_text("flush.ms=1 retention.mz=1");
-    let broker = |text: &str| loaded(ConfigSet::broker(), text);
-    for refused in [
-        manager.set_topic_config("t", &topic),
-        manager.alter_topic_config("t", &topic, &[]),
-        manager.set_config(&broker("log.roll.ms=1 log.retention.mz=1")),
-        broker(&format!("{APPLICATION} log.retention.mz=1"))
-            .resolve()
-            .map(drop),
-        broker(&format!("{APPLICATION} topic.t.retention.mz=1"))
-            .resolve()
-            .map(drop),
+fn an_unknown_key_of_klogs_is_refused_with_the_nearest() {
+    let (broker, topic) = (ConfigSet::broker(), ConfigSet::topic());
+    let kafkas = loaded(ConfigSet::broker(), KAFKA);
+    for (set, key, advice) in [
+        (&topic, "retention.mz", "retention.ms"),
+        (&topic, "log.retention.ms", "the topic key is retention.ms"),
+        (&broker, "log.retention.mz", "log.retention.ms"),
+        (&kafkas, "log.retention.mz", "log.retention.ms"),
+        (&broker, "klog.dir.max.byte", "klog.dir.max.bytes"),
+        (&broker, "topic.t.retention.mz", "topic.t.retention.ms"),
+        (&broker, "retention.bytes", "log.retention.bytes"),
     ] {
-        let error = refused.unwrap_err();
+        let mut changed = set.clone();
+        let text = format!("compression.type=lz4\n{key}=1");
+        let error = changed.load_properties(text.as_bytes()).unwrap_err();
         assert_eq!(
             (error.kind(), error.record_index()),
             (ErrorKind::UnknownConfig, Some(2))
         );
-        assert!(
-            error.message().contains("retention.mz") && error.message().contains("retention.ms")
-        );
+        assert!(error.message().contains(key), "{error}");
+        assert!(error.message().contains(advice), "{error}");
+        assert_eq!(changed, *set);
     }
-    assert!(t0(&manager).config().overrides.is_empty());
-    manager.close().unwrap();
-    // Refusing needs the setting in this run.
-    machine.open("").set_topic_config("t", &topic).unwrap();
 }
 
 #[test]
-fn an_omitted_policy_is_protected_in_the_run_that_creates_the_log() {
+fn a_key_that_may_be_a_plug_ins_is_a_warning() {
+    let set = loaded(ConfigSet::broker(), "acme.audit.sink=x log.retention.ms=5");
+    let manager = Machine::new().open_with(&set);
+    assert_eq!(t0(&manager).config().retention_ms, Some(5));
+    Logger::of(&manager).assert_once(&["line 1", "acme.audit.sink"]);
+}
+
+#[test]
+fn an_omitted_policy_keeps_the_records_in_the_run_that_creates_the_log() {
     let machine = Machine::new();
-    let manager = machine.open("topic.t.cleanup.policy=compact");
+    let manager = machine.open("log.retention.ms=1 topic.t.cleanup.policy=compact");
     manager
         .set_topic_config("t", &overrides("compression.type=zstd"))
         .unwrap();

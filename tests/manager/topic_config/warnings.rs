@@ -1,19 +1,19 @@
-//! Warnings reach a subscriber that comes late or reads late, and work that nothing runs is one of them.
+//! Warnings reach a subscriber that comes late or reads late, and name the limits that cannot do what they say.
 
 use std::time::Duration;
 
 use klog::ErrorKind;
 use klog::log::{EventKind, WriteDurability};
-use klog::manager::{CleanOptions, Manager, Pass};
+use klog::manager::{Manager, WriteBatch};
 use klog::service::{EventOptions, EventStream};
-use klog::types::Offset;
+use klog::types::{Offset, TimestampMs};
 
-use super::{Machine, warnings};
-use crate::support::engine::{fill, t0};
+use super::{DAY, Logger, Machine, warnings};
+use crate::support::engine::{NOW, append, fill, log, rec, t0};
 
 const OUTBOX: &str = "topic.t.retention.ms=-1 topic.t.retention.bytes=100 topic.t.internal.segment.bytes=100 \
                       topic.t.klog.retention.groups=mail";
-const ON_ROLL: &str = "klog.retention.on.roll=true";
+const DELETING: &str = "topic.t.klog.on.full=delete";
 
 fn subscribe(manager: &Manager, kinds: u64) -> EventStream {
     let options = EventOptions {
@@ -38,7 +38,7 @@ fn warnings_at_close(manager: &Manager, text: &str) -> usize {
 
 #[test]
 fn a_bounded_number_of_warnings_waits_for_the_first_stream_that_wants_them() {
-    let manager = Machine::new().open(&format!("{OUTBOX} {ON_ROLL}"));
+    let manager = Machine::new().open(&format!("{OUTBOX} {DELETING}"));
     let _rolls = subscribe(&manager, EventKind::Rolled.bit());
     let log = t0(&manager);
     fill(&log, 300);
@@ -56,60 +56,70 @@ fn a_bounded_number_of_warnings_waits_for_the_first_stream_that_wants_them() {
 }
 
 #[test]
-fn unread_records_that_an_open_or_a_close_deletes_are_reported() {
-    for is_opened in [true, false] {
+fn unread_records_that_a_close_deletes_are_reported() {
+    let machine = Machine::new();
+    let manager = machine.open(OUTBOX);
+    let log = t0(&manager);
+    fill(&log, 10);
+    manager
+        .commit_offset(&log, "mail", Offset(3), WriteDurability::Synced)
+        .unwrap();
+    manager.close().unwrap();
+    let manager = machine.open(&format!("{OUTBOX} {DELETING}"));
+    t0(&manager);
+    assert_eq!(
+        warnings_at_close(&manager, "offsets 3 to 7, which group mail"),
+        1
+    );
+}
+
+#[test]
+fn records_that_have_expired_when_they_are_appended_are_reported_once() {
+    for is_atomic in [false, true] {
         let machine = Machine::new();
-        let manager = machine.open(OUTBOX);
-        let log = t0(&manager);
-        fill(&log, 10);
-        manager
-            .commit_offset(&log, "mail", Offset(3), WriteDurability::Synced)
-            .unwrap();
-        manager.close().unwrap();
-        let manager = machine.open(ON_ROLL);
-        if is_opened {
-            t0(&manager);
+        let manager = machine.open(&format!("topic.t.retention.ms={DAY}"));
+        let mut logger = Logger::of(&manager);
+        let add = |partition: &str, age_ms: i64| {
+            let log = log(&manager, partition);
+            if !is_atomic {
+                append(&log, &[rec(NOW - age_ms, "k", "v")]);
+                return;
+            }
+            let mut write = WriteBatch::new();
+            let time = TimestampMs(NOW - age_ms);
+            let records = write.append(&log);
+            records
+                .push(time, None, Some(b"v"), [].into_iter())
+                .unwrap();
+            manager.write(&mut write).unwrap();
+        };
+        add("t-0", DAY);
+        add("unlimited-0", 30 * DAY);
+        assert_eq!(logger.all(), [""; 0]);
+        for partition in ["t-0", "t-0", "t-1"] {
+            add(partition, DAY + 1);
         }
-        assert_eq!(
-            warnings_at_close(&manager, "offsets 3 to 7, which group mail"),
-            1
-        );
+        logger.assert_once(&["already expired", "retention.ms=86400000", "timestamp"]);
     }
 }
 
 #[test]
-fn overdue_work_is_reported_unless_the_program_runs_it() {
-    type Run = fn(&Manager);
-    let tick: Run = |manager| drop(manager.tick());
-    let cases: [(&str, &str, Run); 3] = [
-        ("retention.ms=1000", "retention", |manager| {
-            drop(manager.retain_all(Pass::Apply));
-        }),
-        ("cleanup.policy=compact", "compaction", |manager| {
-            drop(manager.clean(&t0(manager), &CleanOptions::default()));
-        }),
-        ("flush.ms=100", "the flush", tick),
-    ];
-    for (key, work, own_call) in cases {
-        for (run, expected) in [((|_| {}) as Run, 1), (tick, 0), (own_call, 0)] {
-            for keeps_running in [true, false] {
-                let machine = Machine::new();
-                let manager = machine.open(&format!("topic.t.{key}"));
-                machine.add_segment(&t0(&manager), 5);
-                assert_eq!(
-                    warnings(&manager, "nothing runs"),
-                    0,
-                    "{key}: not overdue yet"
-                );
-                run(&manager);
-                machine.advance(1);
-                let text = format!("nothing runs {work}");
-                if keeps_running {
-                    machine.add_segment(&t0(&manager), 5);
-                    assert_eq!(warnings(&manager, &text), expected, "{key}");
-                }
-                assert_eq!(warnings_at_close(&manager, &text), expected, "{key}");
-            }
-        }
+fn a_limit_that_the_cleanup_policy_ignores_is_reported_once() {
+    for (policy, limit, expected) in [
+        ("compact", "retention.ms=1000", 1),
+        ("compact", "retention.bytes=5000000", 1),
+        ("", "retention.ms=1000", 1),
+        ("delete", "max.compaction.lag.ms=1000", 1),
+        ("compact", "retention.ms=-1", 0),
+        ("compact,delete", "retention.ms=1000", 0),
+        ("compact,delete", "max.compaction.lag.ms=1000", 0),
+    ] {
+        let manager = Machine::new().open(&format!(
+            "log.retention.ms=5 topic.t.cleanup.policy={policy} topic.t.{limit}"
+        ));
+        t0(&manager);
+        log(&manager, "t-1");
+        assert_eq!(warnings(&manager, "has no effect"), expected, "{policy}");
+        assert_eq!(warnings(&manager, limit), expected, "{limit}");
     }
 }

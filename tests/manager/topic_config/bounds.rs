@@ -10,7 +10,7 @@ use klog::manager::{CleanOptions, Manager, Pass, Roll, WriteBatch};
 use klog::service::Background;
 use klog::types::{ProducerId, TimestampMs};
 
-use super::super::{APPLICATION, DAY, Logger, MIB, MINUTE, Machine, eventually, left};
+use super::{DAY, Logger, MIB, MINUTE, Machine, eventually, left};
 use crate::support::engine::{NOW, Rec, append, builder, offsets, rec, segments, t0};
 use crate::support::random::Random;
 
@@ -38,8 +38,7 @@ fn restart(machine: &Machine, manager: &Manager, random: &mut Random, config: &s
     } else {
         manager.abandon();
     }
-    let setting = random.pick(&[APPLICATION, ""]);
-    machine.open(&format!("{setting} {config}"))
+    machine.open(config)
 }
 
 #[test]
@@ -49,7 +48,7 @@ fn retention_bytes_holds_on_the_disk_without_a_tick() {
         let policy = random.pick(&["delete", "compact,delete"]);
         let config = format!("topic.t.retention.bytes={limit} topic.t.cleanup.policy={policy}");
         let machine = Machine::new();
-        let mut manager = machine.open(&format!("{APPLICATION} {config}"));
+        let mut manager = machine.open(&config);
         let (mut log, mut written, mut largest) = (t0(&manager), 0, 0);
         while written < 2 * limit + 4 * MIB {
             // A batch may be larger than a segment.
@@ -80,7 +79,7 @@ fn retention_bytes_holds_beside_the_background_threads_and_other_writers() {
     for policy in ["delete", "compact,delete"] {
         let machine = Machine::new();
         let manager = Arc::new(machine.open(&format!(
-            "{APPLICATION} topic.t.retention.bytes={LIMIT} topic.t.cleanup.policy={policy}"
+            "topic.t.retention.bytes={LIMIT} topic.t.cleanup.policy={policy}"
         )));
         let _background = Background::start(&manager, Arc::default()).unwrap();
         let (log, mut logger) = (t0(&manager), Logger::of(&manager));
@@ -104,7 +103,7 @@ fn retention_bytes_holds_beside_the_background_threads_and_other_writers() {
 #[test]
 fn producer_snapshots_do_not_pile_up_beside_small_segments() {
     let machine = Machine::new();
-    let manager = machine.open(&format!("{APPLICATION} topic.t.retention.bytes=5000000"));
+    let manager = machine.open("topic.t.retention.bytes=5000000");
     let (log, mut logger) = (t0(&manager), Logger::of(&manager));
     for id in 0..6000 {
         let options = AppendOptions {
@@ -127,7 +126,7 @@ fn producer_snapshots_do_not_pile_up_beside_small_segments() {
 fn brief_runs_compact_at_their_close() {
     let machine = Machine::new();
     for _ in 0..8 {
-        let manager = machine.open(&format!("{APPLICATION} topic.t.cleanup.policy=compact"));
+        let manager = machine.open("topic.t.cleanup.policy=compact");
         let log = t0(&manager);
         (0..50).for_each(|n| machine.add(&log, n % 3, 100_000));
         manager.close().unwrap();
@@ -139,7 +138,7 @@ fn brief_runs_compact_at_their_close() {
 fn retention_bytes_holds_for_concurrent_atomic_writes_and_beside_explicit_retention() {
     for is_atomic in [true, false] {
         let machine = Machine::new();
-        let manager = machine.open(&format!("{APPLICATION} topic.t.retention.bytes={MIB}"));
+        let manager = machine.open(&format!("topic.t.retention.bytes={MIB}"));
         let (log, mut logger) = (t0(&manager), Logger::of(&manager));
         let write = || {
             let record = rec(NOW, "k", &"v".repeat(200_000));
@@ -173,7 +172,7 @@ fn retention_bytes_holds_on_the_disk_during_a_pass() {
     const LIMIT: u64 = 5 * MIB;
     let machine = Machine::new();
     let manager = machine.open(&format!(
-        "{APPLICATION} topic.t.retention.bytes={LIMIT} topic.t.cleanup.policy=compact,delete"
+        "topic.t.retention.bytes={LIMIT} topic.t.cleanup.policy=compact,delete"
     ));
     let log = t0(&manager);
     (0..80).for_each(|n| machine.add(&log, n, 100_000));
@@ -199,7 +198,7 @@ fn retention_ms_holds_in_busy_and_quiet_logs() {
                 "topic.t.retention.ms={limit} topic.t.cleanup.policy={policy} topic.t.min.cleanable.dirty.ratio=0"
             );
             let machine = Machine::new();
-            let mut manager = machine.open(&format!("{APPLICATION} {config}"));
+            let mut manager = machine.open(&config);
             let mut times = Vec::new();
             for _ in 0..80 {
                 let log = t0(&manager);
@@ -233,7 +232,7 @@ fn retention_ms_holds_in_busy_and_quiet_logs() {
 #[test]
 fn retention_ms_holds_after_a_move() {
     let machine = Machine::new();
-    let manager = machine.open(&format!("{APPLICATION} topic.t.retention.ms={}", 40 * DAY));
+    let manager = machine.open(&format!("topic.t.retention.ms={}", 40 * DAY));
     let log = t0(&manager);
     for day in 0..90 {
         machine.add(&log, "k", 10);
@@ -250,7 +249,7 @@ fn retention_ms_holds_after_a_move() {
 
 #[test]
 fn brief_runs_apply_retention_ms_at_their_close() {
-    let config = format!("{APPLICATION} topic.t.retention.ms={DAY}");
+    let config = format!("topic.t.retention.ms={DAY}");
     let machine = Machine::new();
     for _ in 0..50 {
         let manager = machine.open(&config);
@@ -267,7 +266,7 @@ fn brief_runs_apply_retention_ms_at_their_close() {
 
 #[test]
 fn neither_a_backfill_nor_late_events_roll_at_each_record() {
-    let config = format!("{APPLICATION} topic.t.retention.ms={}", 4000 * DAY);
+    let config = format!("topic.t.retention.ms={}", 4000 * DAY);
     let machine = Machine::new();
     let manager = machine.open(&config);
     let log = t0(&manager);
@@ -290,7 +289,7 @@ fn neither_a_backfill_nor_late_events_roll_at_each_record() {
 
 #[test]
 fn a_run_with_a_wrong_clock_does_not_stop_retention() {
-    let config = format!("{APPLICATION} topic.t.retention.ms={DAY}");
+    let config = format!("topic.t.retention.ms={DAY}");
     let machine = Machine::new();
     machine.advance(3650);
     let manager = machine.open(&config);
@@ -313,7 +312,7 @@ fn a_compacted_log_stays_near_its_live_data() {
     let config = "topic.t.cleanup.policy=compact";
     for keys in [3, 300, 1200] {
         let machine = Machine::new();
-        let mut manager = machine.open(&format!("{APPLICATION} {config}"));
+        let mut manager = machine.open(&config);
         let mut live = HashMap::new();
         for _ in 0..10 {
             let log = t0(&manager);
@@ -349,7 +348,7 @@ fn a_compacted_log_stays_near_its_live_data() {
 #[test]
 fn a_few_tombstones_shrink_a_log_of_mostly_small_values_and_then_expire() {
     let machine = Machine::new();
-    let manager = machine.open(&format!("{APPLICATION} topic.t.cleanup.policy=compact"));
+    let manager = machine.open("topic.t.cleanup.policy=compact");
     let log = t0(&manager);
     let long_key = |n: usize| format!("{n:010000}");
     (0..1000).for_each(|n| machine.add(&log, long_key(n), 1));
@@ -370,7 +369,7 @@ fn a_few_tombstones_shrink_a_log_of_mostly_small_values_and_then_expire() {
 #[test]
 fn an_unchanged_log_is_not_measured_again() {
     let machine = Machine::new();
-    let manager = machine.open(&format!("{APPLICATION} topic.t.cleanup.policy=compact"));
+    let manager = machine.open("topic.t.cleanup.policy=compact");
     let log = t0(&manager);
     (0..150).for_each(|n| machine.add(&log, n, 100_000));
     machine.rest(&manager);
@@ -390,7 +389,7 @@ fn max_compaction_lag_ms_holds_in_a_quiet_log() {
         60 * MINUTE
     );
     let machine = Machine::new();
-    let manager = machine.open(&format!("{APPLICATION} {config}"));
+    let manager = machine.open(&config);
     let log = t0(&manager);
     (0..3).for_each(|_| machine.add(&log, "k", 10));
     machine.rest(&manager);
@@ -406,7 +405,7 @@ fn max_compaction_lag_ms_holds_in_a_quiet_log() {
 fn a_future_timestamp_that_delays_compaction_is_named() {
     let machine = Machine::new();
     let manager = machine.open(&format!(
-        "{APPLICATION} topic.t.cleanup.policy=compact topic.t.max.compaction.lag.ms={MINUTE}"
+        "topic.t.cleanup.policy=compact topic.t.max.compaction.lag.ms={MINUTE}"
     ));
     append(&t0(&manager), &[rec(NOW + 50 * MINUTE, "k", "v")]);
     machine.rest(&manager);
@@ -416,7 +415,7 @@ fn a_future_timestamp_that_delays_compaction_is_named() {
 #[test]
 fn a_roll_wakes_the_cleaner_and_an_explicit_pass_waits_for_it() {
     let machine = Machine::new();
-    let manager = Arc::new(machine.open(&format!("{APPLICATION} topic.t.cleanup.policy=compact")));
+    let manager = Arc::new(machine.open("topic.t.cleanup.policy=compact"));
     let _background = Background::start(&manager, Arc::default()).unwrap();
     let log = t0(&manager);
     (0..200).for_each(|_| machine.add(&log, "k", 100_000));
@@ -436,7 +435,7 @@ fn a_roll_wakes_the_cleaner_and_an_explicit_pass_waits_for_it() {
 fn a_stated_key_wins() {
     let machine = Machine::new();
     let manager = machine.open(&format!(
-        "{APPLICATION} topic.t.retention.bytes=1000 topic.t.segment.bytes={} topic.t.retention.ms={DAY} topic.t.segment.ms={DAY}",
+        "topic.t.retention.bytes=1000 topic.t.segment.bytes={} topic.t.retention.ms={DAY} topic.t.segment.ms={DAY}",
         10 * MIB
     ));
     let log = t0(&manager);
@@ -448,7 +447,7 @@ fn a_stated_key_wins() {
 
     let machine = Machine::new();
     let manager = machine.open(&format!(
-        "{APPLICATION} topic.t.retention.bytes=1000 klog.retention.on.roll=false"
+        "topic.t.retention.bytes=1000 klog.retention.on.roll=false"
     ));
     let log = t0(&manager);
     (0..20).for_each(|_| machine.add(&log, "k", 300_000));

@@ -14,12 +14,10 @@ fn find(log: &Log, time: i64) -> Option<i64> {
 #[test]
 fn the_owner_and_a_reader_find_the_first_remaining_record_of_a_time() {
     let mut random = Random::from_env("the_owner_and_a_reader_find_the_first_remaining_record");
-    for _ in 0..10 {
-        let home = Home::new().set_broker("klog.defaults", "application");
+    for defaults in ["application", "kafka"].repeat(5) {
+        let home = Home::new().set_broker("klog.defaults", defaults);
         let owner = home.open();
         let owned = t0(&owner);
-        // A reader learns of the defaults from the log's files.
-        let reader = Home::at(&home.dir);
         let mut records = Vec::new();
         for _ in 0..6 {
             for _ in 0..8 {
@@ -34,7 +32,7 @@ fn the_owner_and_a_reader_find_the_first_remaining_record_of_a_time() {
             let start = random.between(owned.start_offset().0, owned.end_offset().0);
             owner.delete_records(&owned, Offset(start)).unwrap();
             records.retain(|&(offset, _)| offset >= start);
-            let follower = reader.follow();
+            let follower = home.follow();
             let followed = follower.log(&TopicPartition::new("t", 0)).unwrap();
             for target in NOW - 101..NOW - 40 {
                 let first = records.iter().find(|&&(_, time)| time >= target);

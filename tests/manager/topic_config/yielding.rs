@@ -8,7 +8,7 @@ use klog::log::{AppendOptions, Log, ProducerStamp, TxnMarker, WriteDurability};
 use klog::manager::Manager;
 use klog::types::ProducerId;
 
-use super::super::{APPLICATION, DAY, Logger, MIB, Machine, left};
+use super::{DAY, Logger, MIB, Machine, left};
 use crate::support::engine::{builder, offsets, rec, t0};
 
 #[derive(Clone, Copy, Debug)]
@@ -83,10 +83,7 @@ fn each_bound_yields_to_each_holder() {
     ] {
         for holder in [Holder::HighWatermark, Holder::Transaction, Holder::Group] {
             let machine = Machine::new();
-            let manager = machine.open(&format!(
-                "{APPLICATION} topic.t.{limit} {}",
-                holder.config()
-            ));
+            let manager = machine.open(&format!("topic.t.{limit} {}", holder.config()));
             let (log, mut logger) = (t0(&manager), Logger::of(&manager));
             holder.hold(&machine, &log);
             (0..140).for_each(|_| machine.add(&log, "k", 100_000));
@@ -105,7 +102,7 @@ fn each_bound_yields_to_each_holder() {
 #[test]
 fn a_held_log_has_few_segments_and_then_returns_to_its_bound() {
     let machine = Machine::new();
-    let manager = machine.open(&format!("{APPLICATION} topic.t.retention.bytes=0"));
+    let manager = machine.open("topic.t.retention.bytes=0");
     let log = t0(&manager);
     Holder::HighWatermark.hold(&machine, &log);
     (0..800).for_each(|_| machine.add(&log, "k", 100_000));
@@ -122,7 +119,7 @@ fn a_held_log_has_few_segments_and_then_returns_to_its_bound() {
 
 #[test]
 fn the_copy_of_an_interrupted_move_is_named() {
-    let machine = Machine::with_topic(APPLICATION);
+    let machine = Machine::with_topic("");
     let manager = machine.open("");
     let stop = || Err(klog::Error::new(ErrorKind::Cancelled, "stop"));
     manager
@@ -134,8 +131,7 @@ fn the_copy_of_an_interrupted_move_is_named() {
 
 #[test]
 fn klog_on_full_decides_about_unconsumed_records() {
-    let config =
-        format!("{APPLICATION} topic.t.retention.bytes={MIB} topic.t.klog.retention.groups=mail");
+    let config = format!("topic.t.retention.bytes={MIB} topic.t.klog.retention.groups=mail");
     let machine = Machine::new();
     let manager = machine.open(&format!("{config} topic.t.klog.on.full=delete"));
     let log = t0(&manager);
@@ -154,7 +150,7 @@ fn klog_on_full_decides_about_unconsumed_records() {
 #[test]
 fn the_size_bound_yields_to_paused_cleaning() {
     let machine = Machine::new();
-    let manager = machine.open(&format!("{APPLICATION} topic.t.retention.bytes={MIB}"));
+    let manager = machine.open(&format!("topic.t.retention.bytes={MIB}"));
     let (log, mut logger) = (t0(&manager), Logger::of(&manager));
     manager.pause_cleaning(log.partition()).unwrap();
     (0..50).for_each(|_| machine.add(&log, "k", 100_000));
