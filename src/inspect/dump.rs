@@ -67,6 +67,8 @@ pub fn dump(
     for entry in entries {
         match entry {
             Entry::Log(log) => {
+                // The dump shows what the files hold, so a replica's high watermark does not bound the last stable offset.
+                log.make_watermark_follow();
                 write_log(&mut text, &log, out, print, &mut findings)?;
                 write_files(&mut text, &*look.fs, &log.dir())?;
             }
@@ -219,8 +221,6 @@ fn write_log(
     print(text, out)?;
     print_producers(log, &mut |lines| print(lines, out))?;
     print_aborted(log, &mut |lines| print(lines, out))?;
-    // The dump shows what the files hold, so a replica's high watermark does not bound this line.
-    log.make_watermark_follow();
     text.push_str(&stable_line(log));
     Ok(())
 }
