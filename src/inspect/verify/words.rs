@@ -103,8 +103,8 @@ pub(super) const METADATA: Words = Words {
     mend: "restoring the metadata log from another node or a backup; `klog repair` does not change it",
 };
 pub(super) const STORE: Words = Words {
-    cost: "the store's size limit is unknown, so none applies",
-    mend: "`klog config DIR --max-bytes SIZE`, or opening the store with a limit",
+    cost: "the directory's size limit is unknown, so none applies",
+    mend: "`klog config DIR --max-bytes SIZE`, or opening the directory with a limit",
 };
 pub(super) const PROPERTIES: Words = Words {
     cost: "the topic's stored configuration is unknown, so klog deletes none of its records",

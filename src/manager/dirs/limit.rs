@@ -3,15 +3,15 @@
 use std::path::Path;
 
 use crate::error::Result;
-use crate::format::{dir_limit, store_file};
+use crate::format::dir_limit;
 use crate::io::{
-    FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed, remove_file_if_exists, replace_file,
+    FileSystem, SMALL_FILE_BYTES_MAX, read_parsed, remove_file_if_exists, replace_file,
 };
-use crate::manager::for_store::store_file::read_store_file;
+use crate::manager::for_store::store_file::{has_store_file, read_store_file};
 
 /// The limit in the directory's `klog.store`, or without that file in its `klog.limit`.
 pub(crate) fn read_stored_limit(fs: &dyn FileSystem, dir: &Path) -> Result<Option<u64>> {
-    if exists(fs, &dir.join(store_file::FILE))? {
+    if has_store_file(fs, dir)? {
         return read_store_file(fs, dir).map(|file| file.max_bytes);
     }
     let path = dir.join(dir_limit::FILE);
@@ -25,7 +25,7 @@ pub(crate) fn read_stored_limit(fs: &dyn FileSystem, dir: &Path) -> Result<Optio
 /// Durably replaces or removes the limit. The directory of a store keeps its own, which only the store changes.
 pub(super) fn store_limit(fs: &dyn FileSystem, dir: &Path, limit: Option<u64>) -> Result<()> {
     let is_stored = read_stored_limit(fs, dir).is_ok_and(|stored| stored == limit);
-    if is_stored || exists(fs, &dir.join(store_file::FILE))? {
+    if is_stored || has_store_file(fs, dir)? {
         return Ok(());
     }
     let path = dir.join(dir_limit::FILE);

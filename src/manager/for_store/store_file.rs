@@ -13,6 +13,11 @@ use crate::log::{DirHealth, Log};
 use crate::manager::context::Context;
 use crate::manager::registry::Registry;
 
+/// Whether the directory has a `klog.store`, which then holds its size limit.
+pub(in crate::manager) fn has_store_file(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+    exists(fs, &dir.join(FILE))
+}
+
 /// The directory's `klog.store`. A missing one is empty.
 pub(crate) fn read_store_file(fs: &dyn FileSystem, dir: &Path) -> Result<StoreFile> {
     let path = dir.join(FILE);
