@@ -21,9 +21,13 @@ use support::engine::{Home, append_in_epoch, fill, log, rec, t0};
 use support::producing::step;
 use support::tree;
 
+fn home() -> Home {
+    Home::new().with_klog_defaults()
+}
+
 /// A broker's directory as it is after the topic `t` was created: an empty log with an id.
 fn broker() -> Home {
-    let home = Home::new();
+    let home = home();
     let manager = home.open();
     let options = CreateOptions {
         topic_id: Some(Uuid::parse("Ehx7oGy6RYuFZd6eHiM37g").unwrap()),
@@ -59,7 +63,7 @@ fn ensure_refused(source: &Home, broker: &Home, words: &str) {
 
 #[test]
 fn the_copy_has_the_brokers_id_no_foreign_epoch_or_producer_and_every_record() {
-    let source = Home::new();
+    let source = home();
     let manager = source.open();
     let from = t0(&manager);
     for (i, epoch) in [0, 2, 5, 8].into_iter().enumerate() {
@@ -124,12 +128,12 @@ fn the_copy_has_the_brokers_id_no_foreign_epoch_or_producer_and_every_record() {
 
 #[test]
 fn what_would_lose_or_mix_up_records_is_refused_and_nothing_changes() {
-    let source = Home::new();
+    let source = home();
     let manager = source.open();
     fill(&t0(&manager), 3);
     manager.close().unwrap();
 
-    let empty = Home::new();
+    let empty = home();
     empty.open().close().unwrap();
     ensure_refused(
         &source,
@@ -137,7 +141,7 @@ fn what_would_lose_or_mix_up_records_is_refused_and_nothing_changes() {
         "its topic must be created in the broker first",
     );
     ensure_refused(&empty, &broker(), "there is no log t-0");
-    let without_id = Home::new();
+    let without_id = home();
     let manager = without_id.open();
     t0(&manager);
     manager.close().unwrap();
@@ -147,7 +151,7 @@ fn what_would_lose_or_mix_up_records_is_refused_and_nothing_changes() {
     fill(&t0(&manager), 1);
     manager.close().unwrap();
     ensure_refused(&source, &used, "it has had records");
-    let open = Home::new();
+    let open = home();
     let manager = open.open();
     step("T 2/0 0+2").append(&t0(&manager)).unwrap();
     manager.close().unwrap();
@@ -173,7 +177,7 @@ fn what_would_lose_or_mix_up_records_is_refused_and_nothing_changes() {
 
 #[test]
 fn a_log_that_was_not_closed_in_order_is_recovered_first_and_an_empty_one_stays_empty() {
-    let source = Home::new();
+    let source = home();
     let manager = source.open();
     fill(&t0(&manager), 3);
     let batches = step("P 2").bytes();
@@ -191,7 +195,7 @@ fn a_log_that_was_not_closed_in_order_is_recovered_first_and_an_empty_one_stays_
     );
     assert!(source.is_clean());
 
-    let empty = Home::new();
+    let empty = home();
     let manager = empty.open();
     t0(&manager);
     manager.close().unwrap();
@@ -208,7 +212,7 @@ fn a_log_that_was_not_closed_in_order_is_recovered_first_and_an_empty_one_stays_
 
 #[test]
 fn the_kind_of_a_stores_topic_decides_what_the_broker_needs() {
-    let source = Home::new();
+    let source = home();
     let store = klog::Store::open(&source.dir).unwrap();
     store
         .topic("t", klog::TopicKind::Table)
@@ -216,12 +220,14 @@ fn the_kind_of_a_stores_topic_decides_what_the_broker_needs() {
         .send("k", "v")
         .unwrap();
     store.close().unwrap();
-    let empty = Home::new();
+    let empty = home();
     empty.open().close().unwrap();
     let run = adopt(&source, &empty);
     let creation = "--create --topic t --partitions 1 --config cleanup.policy=compact";
     assert!(run.code == 1 && run.stderr.contains(creation), "{run:?}");
-    let run = adopt(&source, &broker());
+    let week = broker().set("retention.ms", 604_800_000);
+    week.open().close().unwrap();
+    let run = adopt(&source, &week);
     let warning = "t is a table, but Kafka's topic t deletes records after 7";
     assert!(run.code == 0 && run.stderr.contains(warning), "{run:?}");
 }

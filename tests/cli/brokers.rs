@@ -4,6 +4,7 @@ use std::fs;
 
 use crate::examples::Shell;
 use crate::support::engine::{Home, log};
+use crate::support::tree;
 
 /// The configured broker in `data`, with `clicks-1` and `ledger-0` moved to a second directory `more`.
 fn two_disks() -> Shell {
@@ -190,10 +191,10 @@ fn a_hanging_transaction_comes_with_its_id_and_its_remedy() {
 }
 
 #[test]
-fn adopt_warns_about_other_replicas_and_about_retention() {
-    let adopt = |time: &str, replicas: &[u8]| {
+fn adopt_warns_about_other_replicas() {
+    let adopt = |replicas: &[u8]| {
         let shell = Shell::on("configured-broker");
-        shell.run(&format!("rm data/plain-0/0*; echo {time} v | klog append own plain-0 --create --template '%T %v'"));
+        shell.run("rm data/plain-0/0*; echo v | klog append own plain-0 --create --template %v");
         let dir = shell.path().join("data");
         let id = klog::format::partition_metadata::parse(
             &fs::read(dir.join("plain-0/partition.metadata")).unwrap(),
@@ -207,23 +208,33 @@ fn adopt_warns_about_other_replicas_and_about_retention() {
         );
         shell.run("klog adopt own data plain-0 2>&1")
     };
-    let (now, unchanged) = ("$(date +%s000)", [0]);
-    let said = adopt(now, &unchanged);
+    let said = adopt(&[0]);
     assert!(!said.contains("warning"), "{said}");
     // Two tagged fields: the leader 2, and the replicas 2, 1 and 3.
-    let said = adopt(
-        now,
-        b"\x02\x01\x04\0\0\0\x02\x02\x0d\x04\0\0\0\x02\0\0\0\x01\0\0\0\x03",
-    );
+    let said = adopt(b"\x02\x01\x04\0\0\0\x02\x02\x0d\x04\0\0\0\x02\0\0\0\x01\0\0\0\x03");
     assert!(
         said.contains("brokers [2, 3] also") && said.contains("on every replica"),
         "{said}"
     );
-    let said = adopt("1600000000000", &unchanged);
+}
+
+#[test]
+fn adopt_refuses_records_that_the_broker_would_delete_and_changes_nothing() {
+    let shell = Shell::on("configured-broker");
+    shell.run(
+        "rm data/plain-0/0*; klog recover data
+         echo 1600000000000 v | klog append own plain-0 --create --template '%T %v'",
+    );
+    let content = || ["own", "data"].map(|dir| tree::content(&shell.path().join(dir)));
+    let before = content();
+    let said = shell.run("klog adopt own data plain-0 2>&1 # exits with 1");
     assert!(
         said.contains("retention.ms is 60 d") && said.contains("--topic plain"),
         "{said}"
     );
+    for (before, after) in before.iter().zip(&content()) {
+        assert_eq!(tree::differences(before, after), [""; 0]);
+    }
 }
 
 #[test]

@@ -194,7 +194,9 @@ fn raw_batches_keep_every_byte() {
         for (partition, log) in &dump.logs {
             let raw = cat(&fixture.dir, partition, &["--format=raw"]);
             let copy = Home::new();
-            append_to(&copy.dir, &["--format=raw"], &raw);
+            // With Kafka's defaults, producers get the timestamps of their batches.
+            let options = ["--format=raw", "--config=klog.defaults=kafka"];
+            append_to(&copy.dir, &options, &raw);
             assert_eq!(cat(&copy.dir, "t-0", &["--format=raw"]), raw, "{partition}");
             // A batch that the log starts inside of is copied whole.
             let from = format!("--from={}", log.field("start"));

@@ -379,33 +379,30 @@ fn properties_are_read_as_a_broker_reads_them_with_lines_for_topics() {
 }
 
 #[test]
-fn an_unknown_key_is_a_warning_from_a_file_and_wrong_usage_from_the_command_line() {
+fn an_unknown_key_is_refused_unless_it_may_be_a_plug_ins() {
     let home = two_logs();
     let file = home.dir.join("../server.properties");
-    fs::write(&file, "\nlog.segment.byte=1048576\n").unwrap();
-    for subcommand in ["ls", "dump", "recover"] {
-        let run = run(
-            subcommand,
-            &home.dir,
-            &["--properties", file.to_str().unwrap()],
-        );
-        assert_eq!(run.code, 0, "{}", run.stderr);
-        let warnings: Vec<&str> = run
-            .stderr
-            .lines()
-            .filter(|line| line.contains("log.segment.byte"))
-            .collect();
-        assert_eq!(warnings.len(), 1, "said once: {}", run.stderr);
-        assert!(
-            warnings[0].contains("server.properties: line 2: "),
-            "{}",
-            warnings[0]
-        );
-        assert!(
-            warnings[0].contains("log.segment.bytes"),
-            "names the nearest key: {}",
-            warnings[0]
-        );
+    for (key, code, nearest) in [
+        ("log.segment.byte", 1, "log.segment.bytes"),
+        ("my.plugin.url", 0, ""),
+    ] {
+        fs::write(&file, format!("\n{key}=1048576\n")).unwrap();
+        for subcommand in ["ls", "dump", "recover"] {
+            let run = run(
+                subcommand,
+                &home.dir,
+                &["--properties", file.to_str().unwrap()],
+            );
+            assert_eq!(run.code, code, "{}", run.stderr);
+            let lines = run.stderr.lines();
+            let said: Vec<&str> = lines.filter(|line| line.contains(key)).collect();
+            assert_eq!(said.len(), 1, "said once: {}", run.stderr);
+            assert!(
+                said[0].contains("server.properties: line 2: ") && said[0].contains(nearest),
+                "{}",
+                said[0]
+            );
+        }
     }
     for (pair, nearest) in [
         ("log.segment.byte=1048576", "log.segment.bytes"),
@@ -556,7 +553,8 @@ fn clean_prints_a_line_for_each_pass_and_nothing_when_all_is_clean() {
         cleaned.stderr
     );
     assert!(home.is_clean());
-    assert_eq!(home.retired_files(), [""; 0]);
+    let is_manifest = |name: &String| name == "9223372036854775807.timeindex.deleted";
+    assert!(home.retired_files().iter().all(is_manifest));
     for args in [&[][..], &["t-0"], &["t-0", "--dry-run"]] {
         let again = run("clean", &home.dir, &[args, &COMPACT[..]].concat());
         assert_eq!((again.code, again.stdout.as_str()), (0, ""), "{args:?}");

@@ -22,6 +22,7 @@ mod closed_pipe;
 mod contract;
 mod copy;
 mod copy_losses;
+mod defaults;
 mod dump_log;
 mod erase;
 mod examples;

@@ -41,7 +41,7 @@ fn retention_on_roll_reaches_no_other_log() {
         "seq 3000 | klog append app v-0 --create --template %v --config internal.segment.bytes=20000",
         "echo garbage > app/u-0/leader-epoch-checkpoint; klog repair app --apply",
         "klog copy data app plain-0",
-        "mv app/u-0 app/plain-0; rm data/plain-0/0*; klog adopt app data plain-0",
+        "echo x | klog append app plain-0 --create --template %v; rm data/plain-0/0*; klog adopt app data plain-0",
     ] {
         let shell = after_downtime();
         shell.run(&format!("{line} --properties app.properties"));

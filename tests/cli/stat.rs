@@ -124,7 +124,8 @@ fn what_holds_a_log_back_is_named_with_its_key_and_offset() {
             .unwrap()
             .contains("cleanup.policy has no compact")
     );
-    let why = plain["retain"]["why"].as_str().unwrap();
+    let week = of(&["retention.ms=7d"]);
+    let why = week["retain"]["why"].as_str().unwrap();
     assert!(
         why.contains("retention.ms=604800000 takes the oldest segment, at 0, in 604799000 ms"),
         "{why}"
@@ -167,8 +168,7 @@ fn what_holds_a_log_back_is_named_with_its_key_and_offset() {
         small["retain"]["segments"].as_u64().unwrap() >= 1,
         "{small}"
     );
-    let keeps = of(&["retention.ms=-1"]);
-    let why = keeps["retain"]["why"].as_str().unwrap();
+    let why = plain["retain"]["why"].as_str().unwrap();
     assert!(
         why.contains("retention.ms=-1") && why.contains("retention.bytes=-1"),
         "{why}"

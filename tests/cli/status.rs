@@ -15,14 +15,14 @@ fn status(home: &Home, options: &str) -> Value {
 
 #[test]
 fn a_full_directory_is_explained_as_its_owner_explains_it() {
-    const LIMIT: &str = "--config klog.dir.max.bytes=2000000";
     let home = Home::new()
+        .with_klog_defaults()
         .set("klog.retention.groups", "mail,idle")
         .set_broker("klog.dir.max.bytes", 2_000_000);
     let owner = home.open();
     let (t, value) = (t0(&owner), [7; 10_000]);
     let left = || {
-        status(&home, LIMIT)["dirs"][0]["append_bytes"]
+        status(&home, "")["dirs"][0]["append_bytes"]
             .as_u64()
             .unwrap()
     };
@@ -42,7 +42,7 @@ fn a_full_directory_is_explained_as_its_owner_explains_it() {
         )
         .unwrap();
     let before = tree::content(&home.dir);
-    let (topic, end) = (&status(&home, LIMIT)["topics"][0], t.end_offset().0);
+    let (topic, end) = (&status(&home, "")["topics"][0], t.end_offset().0);
     assert!(tree::content(&home.dir) == before);
     let reason = topic["at_limit"].as_str().unwrap();
     assert!(
@@ -59,7 +59,7 @@ fn a_full_directory_is_explained_as_its_owner_explains_it() {
     );
     let text = run(&home, "status").stdout;
     assert!(
-        text.contains("keeps every record") && text.contains("if the owner has a limit"),
+        text.contains("keeps every record") && text.contains("of klog.dir.max.bytes=2000000"),
         "{text}"
     );
 }

@@ -160,7 +160,10 @@ fn append_keeps_to_the_limits() {
             "{status}"
         );
         site.feed("append d users --template=%k:%v", &lines(900, "\\N"), 0, "");
-        site.run("config d --max-bytes 1M", "store.max.bytes=1048576 STORE\n");
+        site.run(
+            "config d --max-bytes 1200K",
+            "store.max.bytes=1228800 STORE\n",
+        );
         site.feed(
             "append d jobs --template=%k:%v",
             &large,

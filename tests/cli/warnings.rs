@@ -15,7 +15,7 @@ fn deleted_unread_records_are_reported_once() {
     for line in [
         "retain app --config klog.unmanaged.topics=manage",
         "retain app t-0 --config klog.unmanaged.topics=manage --dry-run",
-        "append app t-0 --config klog.retention.on.roll=true",
+        "append app t-0",
     ] {
         let shell = Shell::on("klog-0.1.0");
         let dir = shell.path().join("app");
@@ -25,6 +25,7 @@ fn deleted_unread_records_are_reported_once() {
             .set("retention.ms", -1)
             .set("retention.bytes", 400)
             .set("klog.retention.groups", "mail")
+            .set("klog.on.full", "delete")
             .open();
         let log = t0(&manager);
         fill(&log, 20);
@@ -42,28 +43,7 @@ fn deleted_unread_records_are_reported_once() {
 }
 
 #[test]
-fn the_built_in_age_is_reported_where_it_deletes() {
-    let shell = Shell::on("kafka-4.4.0-broker");
-    shell.run("echo node.id=1 > own");
-    for (line, count) in [
-        ("recover data", 0),
-        ("clean data", 0),
-        ("ls data", 0),
-        ("retain data rolled-0 --config retention.ms=-1", 0),
-        ("retain data rolled-0 --dry-run", 1),
-        ("retain data rolled-0", 1),
-    ] {
-        let said = said(&shell, &format!("klog {line} --properties own"));
-        assert_eq!(
-            said.matches("after 7 days").count(),
-            count,
-            "{line}: {said}"
-        );
-    }
-}
-
-#[test]
-fn append_does_not_warn_that_nothing_runs_background_work() {
+fn append_warns_only_of_a_limit_that_cannot_hold() {
     let shell = Shell::on("klog-0.1.0");
     let append = "seq 20000 | klog append app t-0 --create --template %v --config internal.segment.bytes=20000";
     let said_with = |options: &str| said(&shell, &format!("rm -rf app; {append} {options}"));
@@ -78,10 +58,12 @@ fn append_does_not_warn_that_nothing_runs_background_work() {
         "{exceeded}"
     );
     assert_eq!(exceeded.lines().count(), 1, "{exceeded}");
-    assert_eq!(
-        said_with("--config retention.bytes=40000 --config klog.retention.on.roll=true"),
-        ""
-    );
+    assert_eq!(said_with("--config retention.bytes=40000"), "");
+    let ignored = said(&shell, &format!("rm -rf app; {compacted},retention.ms=1h"));
+    assert_eq!(ignored.matches("has no effect").count(), 1, "{ignored}");
+    let late = "printf '1767000000000 a\\n1767000000001 b\\n' | klog append app u-0 --create --template '%T %v' --batch-bytes 1";
+    let expired = said(&shell, &format!("{late} --config retention.ms=1h"));
+    assert_eq!(expired.matches("already expired").count(), 1, "{expired}");
 }
 
 #[test]

@@ -32,7 +32,8 @@ Output:
 
 Examples:
   klog config /var/lib/kafka/data orders --properties server.properties
-  klog config data orders --set retention.ms=1d --delete retention.bytes";
+  klog config data orders --set retention.ms=1d --delete retention.bytes
+  klog config data --max-bytes 200M";
 
 /// Print the effective configuration of topics (read-only), or change it with --set and --delete.
 ///
@@ -62,7 +63,7 @@ pub(crate) struct TopicConfigArgs {
     /// then delete what does not fit.
     #[arg(long, value_name = "SIZE", value_parser = parse_limit, allow_negative_numbers = true)]
     max_bytes: Option<Setting>,
-    /// End the time of the topic's logs as replicas: their high watermark follows the log end, so all records are committed.
+    /// Clear the replica mark of the topic's logs. Their high watermark then follows the log end, so all records are committed.
     #[arg(long, requires = "topic")]
     release_high_watermark: bool,
     /// Print one JSON object.

@@ -27,9 +27,9 @@ Examples:
 
 /// Delete the segments that exceed a topic's retention limits.
 ///
-/// With the broker's own server.properties and intact metadata, deletes what the broker would. Otherwise only stated
-/// limits apply, with --config on top of the topic's overrides. The properties of another node are refused. Without
-/// --properties or --config nothing is deleted.
+/// With the broker's own server.properties and intact metadata, deletes what the broker would, also by its built-in
+/// 7 days. Otherwise only stated limits apply, with --config on top of the topic's overrides. The properties of another
+/// node are refused. Without --properties or --config nothing is deleted.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct RetainArgs {

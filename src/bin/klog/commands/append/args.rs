@@ -17,6 +17,8 @@ Examples:
 ///
 /// With a topic, each record goes to the partition that Kafka's Java producer chooses for its key. In a template, %k and %v
 /// decode backslash escapes; use %K and %V for text such as JSON.
+///
+/// The limits of the topic and of DIR apply, so appending can delete old records.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct AppendArgs {

@@ -327,6 +327,10 @@ impl<W: Write> Printer<W> {
                         .map(|()| false);
                 }
                 Ok(records) => records,
+                Err(e) if reader.group.is_some() && is_missed_tombstone(&e, &log, place) => {
+                    // A commit after the removal keeps the next run from failing too.
+                    return self.commit(&mut reader.group, place, true).and(Err(e));
+                }
                 Err(e) => {
                     reader.cursor.seek(passed_over(&e, args, &log, place)?);
                     continue;
@@ -437,6 +441,13 @@ impl<W: Write> Printer<W> {
         }
         Ok(())
     }
+}
+
+/// Whether a group's read at `place` has failed because compaction removed a tombstone ahead of it.
+fn is_missed_tombstone(error: &Error, log: &Log, place: Offset) -> bool {
+    error.kind() == ErrorKind::OffsetOutOfRange
+        && !error.is_log_truncation()
+        && (log.start_offset()..=log.end_offset()).contains(&place)
 }
 
 /// Returns where to continue after a corrupt range that may be skipped, or after `--follow` met retention or a truncation.

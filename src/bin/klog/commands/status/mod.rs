@@ -29,7 +29,7 @@ const MANUAL: &str = "\
 Examples:
   klog status /var/lib/kafka/data
   klog status data --details
-  klog status data --config klog.dir.max.bytes=10MB --json";
+  klog status data --json";
 
 /// Show who holds a directory, its space, what keeps its records, and each group's lag (read-only).
 ///
@@ -224,9 +224,7 @@ fn directory(dir: &Path, limit: Option<u64>) -> Result<Section> {
             units::bytes(counted.append_bytes)
         ),
         None if klog::store::admin::is_store(dir) => "; the store has no size limit".to_owned(),
-        None => {
-            "; if the owner has a limit, pass it with --config klog.dir.max.bytes=SIZE".to_owned()
-        }
+        None => "; the directory has no size limit".to_owned(),
     };
     let mut lines = vec![
         format!("directory {}", dir.display()),

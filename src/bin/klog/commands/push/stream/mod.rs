@@ -212,18 +212,28 @@ impl Stream {
         (self.progress.next, self.progress.writer) = (next, self.writers.before(next));
     }
 
-    /// The first offset of an open transaction.
+    /// The first offset of an open transaction, or the high watermark of a replica.
     pub(super) fn held_from(&self) -> Option<Offset> {
         Some(self.log.last_stable_offset()).filter(|stable| *stable < self.log.end_offset())
     }
 
     pub(super) fn warn_of_open_transaction(&self) {
-        if let Some(next) = self.held_from() {
-            eprintln!(
-                "klog: warning: {}: an open transaction holds back the records from offset {next} on. If its producer is gone, see `klog transactions`",
-                self.log.partition()
-            );
-        }
+        let Some(next) = self.held_from() else { return };
+        let (cause, remedy) = if next == self.log.high_watermark() {
+            (
+                "the replica's high watermark",
+                "If it is no longer a replica, see `klog config --release-high-watermark`",
+            )
+        } else {
+            (
+                "an open transaction",
+                "If its producer is gone, see `klog transactions`",
+            )
+        };
+        eprintln!(
+            "klog: warning: {}: {cause} holds back the records from offset {next} on. {remedy}",
+            self.log.partition()
+        );
     }
 
     /// Warns once of a transaction that was open at the previous call too, and is older than [`OPEN_MAX`].
