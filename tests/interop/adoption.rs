@@ -70,7 +70,7 @@ fn idempotent(log: &klog::log::Log, id: i64) -> Vec<Seen> {
 fn a_broker_serves_a_log_that_klog_wrote_elsewhere() {
     let (_root, dir) = place();
     let source = tree::scratch();
-    let home = home_at(source.path());
+    let home = home_at(source.path()).with_klog_defaults();
     let mut known = written_by_klog(&home);
     let before = tree::content(source.path());
     let mut broker = Broker::start(&dir);

@@ -164,7 +164,7 @@ pub(crate) fn transact(log: &Log, producer_id: i64, commit: bool, count: i64) ->
 }
 
 /// All records of a log as klog reads them.
-fn read(log: &Arc<Log>) -> Vec<Seen> {
+pub(crate) fn read(log: &Arc<Log>) -> Vec<Seen> {
     scan(log, log.start_offset().0)
         .into_iter()
         .map(|record| {

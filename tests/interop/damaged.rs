@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use klog::format::legacy::{OldMessage, write_message};
 use klog::types::{Offset, TimestampMs};
 
-use crate::kafka::{ensure_same_dump, referee, unlike};
+use crate::kafka::{dump_like_kafka, ensure_same_dump, referee, unlike};
 use crate::support::canonical::{LogLines, Text};
 use crate::support::command;
 use crate::support::engine::{Home, NOW, t0};
@@ -392,7 +392,8 @@ fn klog_recovers_random_damage_as_kafka_does() {
             v.log_start
         });
         let kafka = Text::parse(&referee().dump(root.path()));
-        let run = command::klog(["dump", root.path().to_str().unwrap()]);
+        let dir = root.path().to_str().unwrap();
+        let run = command::klog(["dump", dir, "--config", "klog.defaults=kafka"]);
         let klog = Text::parse(&run.stdout);
         assert_eq!(klog.head, kafka.head);
         for victim in &victims {
@@ -480,7 +481,7 @@ fn any_damage_is_opened_with_what_is_intact_and_left_so_that_kafka_takes_it() {
         victim.ensure_nothing_intact_is_missing(klog);
 
         command::recover(root.path());
-        let again = Text::parse(&command::dump(root.path()));
+        let again = Text::parse(&dump_like_kafka(root.path()).stdout);
         let kafka = referee().call(&["dump", root.path().to_str().unwrap()]);
         match kafka {
             Ok(kafka) => {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::kafka::{ensure_kafka_takes_it_as_it_is, ensure_same_dump};
+use crate::kafka::{ensure_kafka_adds_only, ensure_same_dump};
 use crate::support::random::Random;
 use crate::support::skip::is_skipped;
 use crate::support::tree;
@@ -58,5 +58,14 @@ fn kafka_has_what_go_wrote() {
     assert_eq!(logs, text.logs.len());
     assert!(logs >= 18, "only {logs} logs");
     assert!(text.log("rolled-0").segments().len() > 3);
-    ensure_kafka_takes_it_as_it_is(root.path());
+    // klog omits the snapshot of a short log without producers.
+    let short_logs: Vec<_> = text
+        .logs
+        .iter()
+        .filter(|(_, log)| log.segments().len() == 1 && log.starting("producer").is_empty())
+        .collect();
+    ensure_kafka_adds_only(root.path(), |path| {
+        path.extension() == Some("snapshot".as_ref())
+            && short_logs.iter().any(|(name, _)| path.starts_with(name))
+    });
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use crate::support::canonical::{BatchLine, LogLines, SegmentLines, Text, difference, hex};
-use crate::support::command;
+use crate::support::command::{self, Run};
 use crate::support::referee::{ManagerReport, Referee};
 use crate::support::tree::{self, Content};
 
@@ -68,10 +68,18 @@ fn stable_after_deletion(log: &LogLines, batches: &[BatchLine]) -> Option<i64> {
         .then_some(stable)
 }
 
+/// Runs `klog dump` with Kafka's defaults, under which a load leaves the same files as Kafka's does.
+pub(crate) fn dump_like_kafka(dir: &Path) -> Run {
+    let dir = dir.to_str().unwrap();
+    let run = command::klog(["dump", dir, "--config", "klog.defaults=kafka"]);
+    assert_eq!(run.code, 0, "klog failed: {}", run.stderr);
+    run
+}
+
 /// Kafka's text of a directory must be klog's. The text.
 pub(crate) fn ensure_same_dump(dir: &Path) -> Text {
     let kafka = referee().dump(dir);
-    let klog = command::dump(dir);
+    let klog = dump_like_kafka(dir).stdout;
     let (kafka_text, klog_text) = (Text::parse(&kafka), Text::parse(&klog));
     assert_eq!(klog_text.head, kafka_text.head);
     assert_eq!(klog_text.partitions(), kafka_text.partitions());
@@ -107,6 +115,14 @@ pub(crate) fn partition_files(dir: &Path) -> Content {
 /// Kafka opens and closes a directory that klog closed in order: it has nothing to remark, finds the logs that klog has,
 /// and leaves every file of a partition as it was.
 pub(crate) fn ensure_kafka_takes_it_as_it_is(dir: &Path) -> ManagerReport {
+    ensure_kafka_adds_only(dir, |_| false)
+}
+
+/// The same, but Kafka may add the files for which `is_expected` holds.
+pub(crate) fn ensure_kafka_adds_only(
+    dir: &Path,
+    is_expected: impl Fn(&Path) -> bool,
+) -> ManagerReport {
     let expected: Vec<String> = Text::parse(&command::dump(dir))
         .logs
         .iter()
@@ -125,8 +141,10 @@ pub(crate) fn ensure_kafka_takes_it_as_it_is(dir: &Path) -> ManagerReport {
     assert_eq!(report.remarks, [""; 0]);
     assert_eq!(report.logs, expected);
     assert!(report.clean);
+    let mut after = partition_files(dir);
+    after.retain(|path, _| before.contains_key(path) || !is_expected(path));
     assert_eq!(
-        tree::differences(&before, &partition_files(dir)),
+        tree::differences(&before, &after),
         [""; 0],
         "before (left) and after Kafka (right)"
     );
@@ -273,8 +291,9 @@ impl KafkaLog {
             .map(|line| line.trim_end().to_owned())
     }
 
+    /// Kafka's lookup by time, continued in the later segments (D102).
     pub(crate) fn timestamp(&self, target: i64) -> String {
-        self.ask("timestamp", &[&target.to_string()])
+        self.ask("search", &[&target.to_string()])
     }
 
     /// Closes as a clean shutdown does.

@@ -22,13 +22,13 @@ mod kafka;
 
 mod adoption;
 mod appends;
-mod application;
 mod broker;
 mod clean_close;
 mod cleaner;
 mod commands;
 mod copied;
 mod damaged;
+mod defaults;
 mod differential;
 mod dump_log;
 mod dump_tool;

@@ -151,7 +151,8 @@ impl Side for KafkaSide {
             }
             Op::DeleteRecords(to) => ("delete_records", number(*to)),
             Op::Expire => ("expire", Vec::new()),
-            Op::Timestamp(target) => ("timestamp", number(*target)),
+            // D102: the search continues in the later segments.
+            Op::Timestamp(target) => ("search", number(*target)),
             Op::EpochEnd(epoch) => ("epoch_end", number(i64::from(*epoch))),
             Op::Aborted { from, upto } => ("aborted", vec![from.to_string(), upto.to_string()]),
             Op::RaiseHighWatermark(offset) => ("raise_hw", number(*offset)),

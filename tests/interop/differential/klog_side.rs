@@ -35,6 +35,7 @@ pub(crate) struct KlogSide {
 impl KlogSide {
     pub(crate) fn new(settings: &Settings) -> Self {
         let mut set = ConfigSet::broker();
+        set.set("klog.defaults", "kafka").unwrap();
         for (key, value) in &settings.pairs {
             set.set_topic("t", key, value).unwrap();
         }

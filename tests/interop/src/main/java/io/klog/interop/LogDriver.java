@@ -214,6 +214,21 @@ final class LogDriver {
             .map(LogDriver::found).orElse("none\n");
     }
 
+    /** As timestamp, but if that finds nothing for a plain time, Kafka's search of a segment runs on each one that reaches TS. */
+    String search(Arguments arguments) throws IOException {
+        UnifiedLog log = log(arguments);
+        long target = arguments.int64("TS");
+        arguments.end();
+        Optional<TimestampAndOffset> result = log.fetchOffsetByTimestamp(target, Optional.empty()).timestampAndOffsetOpt();
+        boolean isPlain = target >= 0 || target < -6;
+        for (LogSegment segment : log.logSegments()) {
+            if (isPlain && result.isEmpty() && segment.maxTimestampSoFar() >= target) {
+                result = segment.findOffsetByTimestamp(target, log.logStartOffset(), log.config().maxDecompressedMessageBytes());
+            }
+        }
+        return result.map(LogDriver::found).orElse("none\n");
+    }
+
     private static String found(TimestampAndOffset result) {
         return "offset=" + result.offset + " ts=" + result.timestamp
             + " epoch=" + result.leaderEpoch.map(String::valueOf).orElse("-") + "\n";
@@ -395,6 +410,7 @@ final class LogDriver {
             new Command("flush", "ID [0|1]", this::flush),
             new Command("read", "ID FROM MAX LOG_END|HIGH_WATERMARK|TXN_COMMITTED 0|1 [data]", this::read),
             new Command("timestamp", "ID TS", this::timestamp),
+            new Command("search", "ID TS", this::search),
             new Command("aborted", "ID FROM UPTO", this::aborted),
             new Command("epoch_end", "ID EPOCH", this::epochEnd),
             new Command("hw", "ID N", this::highWatermark),
