@@ -14,7 +14,7 @@ defaults of topic keys. In a properties file, `topic.NAME.KEY=VALUE` sets a topi
 of its own has the default and the values of its topic key.
 
 Keys can change while logs are open, unless they are marked with \\*. [Topic configuration](topic-configuration.md) explains precedence, and
-when a default may delete records.
+the sizes, ages and delays that klog uses in place of these defaults.
 ";
 
 fn row(key: &KeyDescription) -> String {

@@ -59,12 +59,12 @@ const OWNERS: [Owner; 3] = [
             ("dirs", "Dirs LogDir", "context report registry store_file"),
             ("cleaning", "Cleaning", "context"),
             ("obstacles", "", ""),
-            ("unattended", "Unattended", "context obstacles"),
+            ("limit_warnings", "LimitWarnings", "context obstacles"),
             ("sweep", "Sweep", "context registry dirs"),
             (
                 "on_roll",
                 "OnRoll",
-                "context dirs cleaning unattended sweep",
+                "context dirs cleaning limit_warnings sweep",
             ),
             (
                 "topics",
@@ -75,12 +75,12 @@ const OWNERS: [Owner; 3] = [
             (
                 "retention",
                 "Retention",
-                "context registry dirs cleaning unattended groups",
+                "context registry dirs cleaning limit_warnings groups",
             ),
             (
                 "compaction",
                 "Compaction",
-                "context registry dirs cleaning obstacles unattended on_roll topics retention",
+                "context registry dirs cleaning obstacles limit_warnings on_roll topics retention",
             ),
             ("needed", "", "groups"),
             (
@@ -96,7 +96,7 @@ const OWNERS: [Owner; 3] = [
             (
                 "lifecycle",
                 "Lifecycle",
-                "context report registry dirs cleaning unattended on_roll topics groups",
+                "context report registry dirs cleaning limit_warnings on_roll topics groups",
             ),
             ("startup", "", "context report registry dirs topics"),
         ],
