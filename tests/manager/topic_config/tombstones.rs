@@ -139,7 +139,8 @@ fn a_cursor_that_has_read_ahead_fails_before_its_group_can_commit() {
     let home = home();
     let manager = with_tombstone(&home);
     let mut cursor = resume(&manager, "slow").unwrap();
-    assert_eq!(cursor.next_records(1).unwrap().len(), 1);
+    assert_eq!(cursor.next_records(2).unwrap().len(), 2);
+    cursor.give_back(1);
     expire_tombstones(&home, &manager);
     assert_missed(cursor.next_records(1));
     assert_eq!(cursor.next_records(1).unwrap().get(0).unwrap().value, None);
