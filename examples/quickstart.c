@@ -152,49 +152,59 @@ static void print_records(klog_log log, int64_t from) {
     klog_cursor_close(cursor);
 }
 
-static klog_log create_topic(klog_manager manager, const char *topic, const char *properties) {
+static klog_log create_topic(klog_manager manager, const char *topic) {
     klog_log_options options = KLOG_INIT(klog_log_options);
     klog_log log;
     options.flags = KLOG_LOG_CREATE;
-    must(klog_config_create(KLOG_CONFIG_TOPIC, &options.config, &err), "config");
-    must(klog_config_load(options.config, properties, KLOG_NTS, &err), properties);
     must(klog_log_open(manager, topic, KLOG_NTS, 0, &options, &log, &err), topic);
-    klog_config_close(options.config);
     return log;
 }
 
-/* Retention deletes the segments whose records have all expired. */
+static void configure(klog_log log, const char *properties) {
+    klog_config config;
+    must(klog_config_create(KLOG_CONFIG_TOPIC, &config, &err), "config");
+    must(klog_config_load(config, properties, KLOG_NTS, &err), properties);
+    must(klog_log_set_config(log, config, &err), properties);
+    klog_config_close(config);
+}
+
+/* Once a limit is stated, retention deletes the segments whose records have all expired. */
 static void show_retention(klog_manager manager) {
-    klog_log log = create_topic(manager, "quickstart-events", "retention.ms=3600000");
-    klog_retain_result result = KLOG_INIT(klog_retain_result);
+    klog_log log = create_topic(manager, "quickstart-events");
+    klog_log_info before = KLOG_INIT(klog_log_info), after = KLOG_INIT(klog_log_info);
     for (int n = 0; n < 3; n++) {
         must(klog_append_one(log, "door", 4, "opened in 2023", 14, BASE_TIME, NULL, &err), "append");
         must(klog_roll(log, NULL, &err), "roll");
     }
     must(klog_append_one(log, "door", 4, "closed just now", 15, KLOG_TIMESTAMP_NOW, NULL, &err), "append");
-    must(klog_retain(manager, log, 0, &result, &err), "retain");
-    require(result.segments_deleted == 3, "retention deletes the old segments");
-    printf("retention   retention.ms=3600000 deleted %" PRIu64 " expired segments, leaving:\n", result.segments_deleted);
-    print_records(log, result.log_start_offset);
+    must(klog_log_get_info(log, &before, &err), "info");
+    configure(log, "retention.ms=3600000");
+    /* The background threads would do this too, but later. */
+    must(klog_retain(manager, log, 0, NULL, &err), "retain");
+    must(klog_log_get_info(log, &after, &err), "info");
+    require(after.segments == 1, "retention deletes the old segments");
+    printf("retention   retention.ms=3600000 deleted %d expired segments, leaving:\n", (int)(before.segments - after.segments));
+    print_records(log, after.log_start_offset);
     klog_log_close(log);
 }
 
 /* Compaction keeps the latest record of each key, at its original offset. */
 static void show_compaction(klog_manager manager) {
     static const char *const keys[] = {"tea", "jam", "oil"};
-    klog_log log = create_topic(manager, "quickstart-prices", "cleanup.policy=compact");
+    klog_log log = create_topic(manager, "quickstart-prices");
     klog_clean_options options = KLOG_INIT(klog_clean_options);
-    klog_clean_result result = KLOG_INIT(klog_clean_result);
+    uint64_t bytes = 0, kept;
+    configure(log, "cleanup.policy=compact");
     for (int n = 0; n < 300; n++) {
         char price[24];
         int len = snprintf(price, sizeof price, "%d cents", 100 + n);
         must(klog_append_one(log, keys[n % 3], 3, price, (size_t)len, KLOG_TIMESTAMP_NOW, NULL, &err), "append");
     }
     options.flags = KLOG_CLEAN_ROLL;
-    must(klog_clean(manager, log, &options, &result, &err), "clean");
-    require(result.records_kept == 3, "compaction keeps one record per key");
-    printf("compaction  kept %" PRIu64 " of %" PRIu64 " records, the latest of each key:\n", result.records_kept,
-           result.records_read);
+    must(klog_clean(manager, log, &options, NULL, &err), "clean");
+    kept = count_records(log, 0, &bytes);
+    require(kept == 3, "compaction keeps one record per key");
+    printf("compaction  kept %" PRIu64 " of 300 records, the latest of each key:\n", kept);
     print_records(log, 0);
     klog_log_close(log);
 }
@@ -202,7 +212,6 @@ static void show_compaction(klog_manager manager) {
 int main(int argc, char **argv) {
     klog_manager manager;
     klog_log log;
-    klog_log_options create = KLOG_INIT(klog_log_options);
     klog_log_info info = KLOG_INIT(klog_log_info);
     klog_timestamp_offset found = KLOG_INIT(klog_timestamp_offset);
     uint64_t bytes = 0, bytes_again = 0, raw;
@@ -217,8 +226,7 @@ int main(int argc, char **argv) {
     manager = open_dir(argv[1]);
     list_logs(manager);
 
-    create.flags = KLOG_LOG_CREATE;
-    must(klog_log_open(manager, "quickstart", KLOG_NTS, 0, &create, &log, &err), "create");
+    log = create_topic(manager, "quickstart");
     must(klog_log_end_offset(log, &first), "end offset");
     append_records(log);
 

@@ -25,8 +25,7 @@ int main(int argc, char **argv) {
     klog_log log;
     options.dirs = (const char **)&argv[1];
     options.dir_count = 1;
-    /* With KLOG_OPEN_APPLICATION, a log keeps to the limits that are stated, and deletes nothing else. */
-    options.flags = KLOG_OPEN_APPLICATION | KLOG_OPEN_CREATE_DIRS;
+    options.flags = KLOG_OPEN_CREATE_DIRS;
     must(klog_manager_open(&options, &manager, &err), "open");
     create.flags = KLOG_LOG_CREATE;
     must(klog_log_open(manager, "orders", KLOG_NTS, 0, &create, &log, &err), "orders-0");

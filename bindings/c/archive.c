@@ -60,7 +60,7 @@ int main(int argc, char **argv) {
     klog_manager_options options = KLOG_INIT(klog_manager_options);
     options.dirs = (const char **)&argv[1];
     options.dir_count = 1;
-    options.flags = KLOG_OPEN_APPLICATION | KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_NO_BACKGROUND;
+    options.flags = KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_NO_BACKGROUND;
     klog_manager manager;
     must(klog_manager_open(&options, &manager, &err), "open");
 
@@ -69,7 +69,7 @@ int main(int argc, char **argv) {
     create.flags = KLOG_LOG_CREATE;
     klog_log log;
     must(klog_config_create(KLOG_CONFIG_TOPIC, &create.config, &err), "config");
-    must(klog_config_load(create.config, "cleanup.policy=delete\nretention.ms=-1\nretention.bytes=-1", KLOG_NTS, &err), "config");
+    must(klog_config_load(create.config, "cleanup.policy=delete", KLOG_NTS, &err), "config");
     must(klog_log_open(manager, "sample-audit", KLOG_NTS, 0, &create, &log, &err), "sample-audit-0");
     klog_config_close(create.config);
 

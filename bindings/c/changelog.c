@@ -43,7 +43,7 @@ int main(int argc, char **argv) {
     klog_manager_options options = KLOG_INIT(klog_manager_options);
     options.dirs = (const char **)&argv[1];
     options.dir_count = 1;
-    options.flags = KLOG_OPEN_APPLICATION | KLOG_OPEN_CREATE_DIRS;
+    options.flags = KLOG_OPEN_CREATE_DIRS;
     must(klog_manager_open(&options, &manager, &err));
 
     klog_log log;

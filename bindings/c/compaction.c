@@ -66,7 +66,7 @@ int main(int argc, char **argv) {
     options.dirs = (const char **)&argv[1];
     options.dir_count = 1;
     /* Background work is declined, because it could compact the log before the calls below do. */
-    options.flags = KLOG_OPEN_APPLICATION | KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_NO_BACKGROUND;
+    options.flags = KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_NO_BACKGROUND;
     klog_log_options create = KLOG_INIT(klog_log_options);
     create.flags = KLOG_LOG_CREATE;
     klog_manager manager;

@@ -29,8 +29,8 @@ static void watch(int epoll, int fd) {
 }
 
 int main(int argc, char **argv) {
-    klog_manager_options options = {sizeof options, .flags = KLOG_OPEN_CREATE_DIRS, .dirs = (const char **)&argv[1], .dir_count = 1};
-    klog_log_options create = KLOG_INIT(klog_log_options);
+    klog_manager_options options = {sizeof options, .dirs = (const char **)&argv[1], .dir_count = 1};
+    klog_log_options create = {sizeof create, .flags = KLOG_LOG_CREATE};
     klog_wait_options next = KLOG_INIT(klog_wait_options);
     klog_read_result result = KLOG_INIT(klog_read_result);
     const struct itimerspec every_10_ms = {{0, 10000000}, {0, 10000000}};
@@ -42,7 +42,7 @@ int main(int argc, char **argv) {
     klog_waiter waiter; /* one for all logs of the program, thousands of them */
 
     must(argc == 2, "Usage: epoll DIR");
-    create.flags = KLOG_LOG_CREATE;
+    options.flags = KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_NO_BACKGROUND;
     must(klog_manager_open(&options, &manager, &err) == KLOG_OK, "open");
     must(klog_log_open(manager, "orders", KLOG_NTS, 0, &create, &log, &err) == KLOG_OK, "orders-0");
     must(klog_log_get_info(log, &info, &err) == KLOG_OK, "info");

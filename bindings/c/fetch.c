@@ -110,7 +110,7 @@ int main(int argc, char **argv) {
     klog_manager_options options = KLOG_INIT(klog_manager_options);
     options.dirs = (const char **)&argv[1];
     options.dir_count = 1;
-    options.flags = KLOG_OPEN_APPLICATION | KLOG_OPEN_READ_ONLY;
+    options.flags = KLOG_OPEN_READ_ONLY;
     klog_manager manager;
     klog_log log;
     klog_status status = klog_manager_open(&options, &manager, &err);

@@ -1,6 +1,6 @@
 /*
  * klog in an event loop on Linux or macOS. The waiter's descriptor is readable when a log has new records. Whenever the
- * loop is idle, it runs the background tasks and appends a record; it ends after three. Usage: poll DIR
+ * loop is idle, it appends a record; it ends after three. Usage: poll DIR
  */
 #include <poll.h>
 #include <stdio.h>
@@ -44,7 +44,6 @@ int main(int argc, char **argv) {
         klog_record record;
         must(klog_waiter_arm(waiter, log, &next, 0, &err) == KLOG_OK, "arm");
         while (poll(&watched, 1, 10) == 0) {
-            must(klog_tick(manager, -1, 0, NULL, &err) == KLOG_OK, "tick");
             must(klog_append_one(log, NULL, 0, "tick", 4, KLOG_TIMESTAMP_NOW, NULL, &err) == KLOG_OK, "append");
         }
         must(klog_waiter_poll(waiter, &ready, 1, NULL, 0, &err) == KLOG_OK, "poll");

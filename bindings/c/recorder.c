@@ -27,14 +27,14 @@ int main(int argc, char **argv) {
     klog_manager_options options = KLOG_INIT(klog_manager_options);
     options.dirs = (const char **)&argv[1];
     options.dir_count = 1;
-    options.flags = KLOG_OPEN_APPLICATION | KLOG_OPEN_CREATE_DIRS;
+    options.flags = KLOG_OPEN_CREATE_DIRS;
     must(klog_manager_open(&options, &manager, &err));
 
     klog_log log;
     klog_log_options create = KLOG_INIT(klog_log_options);
     create.flags = KLOG_LOG_CREATE;
     must(klog_config_create(KLOG_CONFIG_TOPIC, &create.config, &err));
-    must(klog_config_load(create.config, "retention.bytes=10000000\nflush.ms=1000", KLOG_NTS, &err));
+    must(klog_config_load(create.config, "retention.bytes=10000000", KLOG_NTS, &err));
     must(klog_log_open(manager, "sample-lines", KLOG_NTS, 0, &create, &log, &err));
     klog_config_close(create.config);
 

@@ -30,22 +30,18 @@ int main(int argc, char **argv) {
     klog_manager_options options = KLOG_INIT(klog_manager_options);
     options.dirs = (const char **)&argv[1];
     options.dir_count = 1;
-    /* Background work and retention at rolls are turned off, because they could delete the segments before the calls below do. */
-    options.flags = KLOG_OPEN_APPLICATION | KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_NO_BACKGROUND;
-    must(klog_config_create(KLOG_CONFIG_BROKER, &options.config, &err), "config");
-    must(klog_config_load(options.config, "klog.retention.on.roll=false", KLOG_NTS, &err), "config");
+    /* Background work is declined, because it could delete the segments before the calls below do. */
+    options.flags = KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_NO_BACKGROUND;
     klog_log_options create = KLOG_INIT(klog_log_options);
     create.flags = KLOG_LOG_CREATE;
     klog_manager manager;
     klog_log log;
     must(klog_manager_open(&options, &manager, &err), "open");
-    klog_config_close(options.config);
 
-    /* The config replaces the topic's stored overrides. It keeps records for an hour; retention.bytes would limit the size. */
+    /* The config replaces the topic's stored overrides. It states no limit, so every record is kept for now. */
     must(klog_config_create(KLOG_CONFIG_TOPIC, &create.config, &err), "config");
-    must(klog_config_load(create.config, "retention.ms=3600000", KLOG_NTS, &err), "config");
+    must(klog_config_load(create.config, "cleanup.policy=delete", KLOG_NTS, &err), "config");
     must(klog_log_open(manager, "sample-readings", KLOG_NTS, 0, &create, &log, &err), "sample-readings-0");
-    klog_config_close(create.config);
 
     /* Retention stops at the first unexpired segment, so discard the records of earlier runs. -1 means all. */
     must(klog_delete_records(log, -1, NULL, &err), "delete records");
@@ -59,6 +55,11 @@ int main(int argc, char **argv) {
         must(klog_roll(log, NULL, &err), "roll");
     }
     describe(log, "before");
+
+    /* Keep records for an hour; retention.bytes would limit the size. */
+    must(klog_config_load(create.config, "retention.ms=3600000", KLOG_NTS, &err), "config");
+    must(klog_log_set_config(log, create.config, &err), "set config");
+    klog_config_close(create.config);
 
     klog_retain_result result = KLOG_INIT(klog_retain_result);
     must(klog_retain(manager, log, KLOG_DRY_RUN, &result, &err), "dry run");

@@ -51,7 +51,7 @@ int main(int argc, char **argv) {
     }
     options.dirs = (const char *const *)&argv[1];
     options.dir_count = 1;
-    options.flags = KLOG_OPEN_APPLICATION | KLOG_OPEN_CREATE_DIRS;
+    options.flags = KLOG_OPEN_CREATE_DIRS;
     check(klog_manager_open(&options, &manager, &err), KLOG_OK);
     create.flags = KLOG_LOG_CREATE;
     check(klog_config_create(KLOG_CONFIG_TOPIC, &create.config, &err), KLOG_OK);

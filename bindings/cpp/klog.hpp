@@ -3,7 +3,7 @@
  *
  * Applications start with klog::Store, in klog_store.hpp. Manager and Log are a broker's view of the same files:
  *
- *     auto manager = klog::Manager::open("data", {KLOG_OPEN_APPLICATION | KLOG_OPEN_CREATE_DIRS});
+ *     auto manager = klog::Manager::open("data", {KLOG_OPEN_CREATE_DIRS});
  *     auto log = manager->log("orders", 0, {KLOG_LOG_CREATE});
  *     auto offset = log->append("order-7", "paid");
  *     auto cursor = log->cursor(KLOG_OFFSET_EARLIEST);
@@ -150,14 +150,12 @@ private:
 /** Options of Manager::open. See klog_manager_options. */
 struct ManagerOptions {
     /**
-     * KLOG_OPEN_ bits. With KLOG_OPEN_APPLICATION, each log keeps to the limits that are stated for it, and deletes nothing
-     * else. Unknown keys are refused, background threads run unless KLOG_OPEN_NO_BACKGROUND or now_ms is set, and warnings
-     * go to standard error unless KLOG_OPEN_QUIET is set.
-     *
-     * Without it Kafka's defaults apply, which can delete records: see docs/reference/topic-configuration.md.
+     * KLOG_OPEN_ bits. Background threads sync, retain and compact the logs, unless KLOG_OPEN_NO_BACKGROUND or now_ms is
+     * set, or the manager only reads. Warnings go to standard error unless KLOG_OPEN_QUIET is set.
      */
     std::uint32_t flags = 0;
     const Config *config = nullptr;
+    /** Nonzero runs the background threads even with now_ms. */
     std::uint32_t background_threads = 0;
     std::uint32_t recovery_threads = 0;
     /** If set, uses a manual clock that starts at this time. */
@@ -317,7 +315,7 @@ public:
     Result<void> refresh(const Log *only = nullptr) {
         return detail::call([&](klog_error *err) { return klog_manager_refresh(raw(), raw_of(only), err); });
     }
-    /** Applies retention now. flags: KLOG_DRY_RUN. A named log gets the default retention; see ManagerOptions::flags. */
+    /** Applies the stated retention limits now. flags: KLOG_DRY_RUN. */
     Result<klog_retain_result> retain(const Log *only = nullptr, std::uint32_t flags = 0) {
         return detail::call_for(klog_init<klog_retain_result>(), [&](klog_retain_result *out, klog_error *err) {
             return klog_retain(raw(), raw_of(only), flags, out, err);

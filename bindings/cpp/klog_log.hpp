@@ -17,7 +17,7 @@ public:
 
     /** Broker keys, with overrides of single topics. */
     static Result<Config> broker() { return create(KLOG_CONFIG_BROKER); }
-    /** Topic keys. See ManagerOptions::flags for the default retention of a topic with a config. */
+    /** Topic keys. Only a stated limit deletes records. */
     static Result<Config> topic() { return create(KLOG_CONFIG_TOPIC); }
 
     Result<void> set(std::string_view key, std::string_view value) {
@@ -32,7 +32,7 @@ public:
                                          value.size(), err);
         });
     }
-    /** Parses text in the .properties format. */
+    /** Parses text in the .properties format. klog_config_load says which unknown keys it refuses. */
     Result<void> load(std::string_view properties) {
         return detail::call(
             [&](klog_error *err) { return klog_config_load(raw(), properties.data(), properties.size(), err); });
@@ -77,9 +77,8 @@ class RecordCopy : public RecordRef {
 struct LogOptions {
     /**
      * KLOG_LOG_MANUAL_HW lets the caller move the high watermark with Log::set_high_watermark(). It resumes from its
-     * checkpoint, clamped to the log, or from the log start if it has none. Opening the log with neither this nor
-     * KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end for good. A log that klog has created
-     * stores the choice, so that retention and compaction keep to the checkpoint until it is opened again.
+     * checkpoint, clamped to the log, or from the log start if it has none. A log that klog has created stores the
+     * choice, and every later open honours it, with or without the flag, until Log::release_high_watermark().
      *
      * KLOG_LOG_NEW is like KLOG_LOG_CREATE, but also works while a log directory is offline. See klog.h for what the
      * caller must guarantee.
@@ -339,7 +338,10 @@ public:
         if (!made) return made.error();
         return Cursor(cursor, options.max_records);
     }
-    /** Opens a cursor at a group's committed offset. reset is a KLOG_RESET_ constant. */
+    /**
+     * Opens a cursor at a group's committed offset. reset is a KLOG_RESET_ constant. If compaction has removed a tombstone that
+     * the group has not read, this call or a read returns KLOG_ERR_OFFSET_OUT_OF_RANGE once; see klog_cursor_resume.
+     */
     Result<Cursor> resume(std::string_view group, std::uint32_t reset = KLOG_RESET_EARLIEST,
                           const ReadOptions &options = {}) const {
         const klog_read_options opts = options.raw();
@@ -468,6 +470,13 @@ public:
         return detail::call_for(std::int64_t{-1}, [&](std::int64_t *out, klog_error *err) {
             return klog_high_watermark_raise(raw(), offset, out, err);
         });
+    }
+    /**
+     * Durably clears the choice that KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT has stored. The high watermark then
+     * follows the log end offset, so all records are committed.
+     */
+    Result<void> release_high_watermark() {
+        return detail::call([&](klog_error *err) { return klog_high_watermark_release(raw(), err); });
     }
     /** Returns the transactions that a read_committed reader of raw batches must skip. from may be KLOG_OFFSET_EARLIEST. */
     Result<std::vector<klog_aborted_txn>> aborted_txns(std::int64_t from, std::int64_t upto) const {

@@ -44,6 +44,7 @@ var notCalled = map[string]string{
 var notUsed = map[string]string{
 	"KLOG_CALL_READ_AHEAD":               "a receive returns all its records to the caller at once",
 	"KLOG_APPEND_NONBLOCK":               "the runtime gives the processor of a call that blocks to another thread",
+	"KLOG_OPEN_APPLICATION":              "has no effect",
 	"KLOG_H":                             "guards the header",
 	"KLOG_STATIC_ASSERT":                 "is C's",
 	"KLOG_NODISCARD":                     "is C's",

@@ -12,7 +12,7 @@ import (
 
 // Config maps Kafka's configuration keys to values in Kafka's syntax: broker keys ("log.dirs") in Options, topic keys
 // ("retention.ms") in LogOptions. An invalid value returns ErrInvalidConfig. An unknown key returns ErrUnknownConfig,
-// with the closest known key. See Options.Application for the default retention of a topic with a config.
+// with the closest known key. Only a stated limit deletes records.
 type Config map[string]string
 
 // TopicConfig is a typed form of the most common topic keys. A zero field leaves its key unset.
@@ -20,8 +20,7 @@ type TopicConfig struct {
 	// Compact keeps the last record of each key (cleanup.policy=compact); with a positive Retention or RetentionBytes, old
 	// segments are also deleted, under those limits only.
 	Compact bool
-	// Retention is how long records are kept; below 0 without limit (retention.ms). For the default, see
-	// Options.Application.
+	// Retention is how long records are kept; below 0 without limit (retention.ms). By default they do not expire.
 	Retention time.Duration
 	// RetentionBytes is how much is kept; below 0 without limit (retention.bytes).
 	RetentionBytes int64

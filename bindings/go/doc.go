@@ -17,7 +17,7 @@
 //
 // [Manager] and [Log] are the log API for the same files. The next three sections describe them.
 //
-//	manager, err := klog.Open(ctx, []string{"data"}, &klog.Options{Application: true, CreateDirs: true})
+//	manager, err := klog.Open(ctx, []string{"data"}, &klog.Options{CreateDirs: true})
 //	log, err := manager.Log("orders", 0, &klog.LogOptions{Create: true})
 //	result, err := log.Append([]klog.Record{{Key: []byte("order-7"), Value: []byte("paid")}}, nil)
 //	for record, err := range log.OwnedRecords(ctx, result.FirstOffset, nil) {

@@ -23,6 +23,9 @@ const (
 
 // Resume opens a cursor at a consumer group's committed offset. Reading commits nothing: call CommitOffset.
 // If retention has deleted that offset, Cursor.Skipped tells how many the group has lost.
+//
+// If compaction has removed a tombstone that the group has not read, this call or a read of the cursor returns
+// ErrOffsetOutOfRange once. The group keeps its position, but state that was built from the log may still have the key.
 func (l *Log) Resume(group string, reset Reset, opts *ReadOptions) (*Cursor, error) {
 	defer runtime.KeepAlive(l)
 	at, size := chars(group)

@@ -31,9 +31,8 @@ type LogOptions struct {
 	// TopicID is the topic's id. A log with a different id returns ErrInconsistentTopicID.
 	TopicID *[16]byte
 	// ManualHighWatermark lets the caller move the high watermark with SetHighWatermark. It resumes from its checkpoint,
-	// clamped to the log, or from the log start if it has none. Opening the log with neither this nor
-	// Options.HighWatermarkFromCheckpoint raises it to the log end for good. A log that klog has created
-	// stores the choice, so that retention and compaction keep to the checkpoint until it is opened again.
+	// clamped to the log, or from the log start if it has none. A log that klog has created stores the choice, and
+	// every later open honours it, with or without this option, until Log.ReleaseHighWatermark.
 	ManualHighWatermark bool
 	// Dir is the directory in which to create the log. The default is the one with the fewest logs, or the next if that
 	// fails.
@@ -216,8 +215,8 @@ func (l *Log) Info() (LogInfo, error) {
 	return info, nil
 }
 
-// SetConfig replaces all overrides of the log's topic, for every partition, and stores them. See also AlterConfig,
-// and Config for the default retention that this turns on.
+// SetConfig replaces all overrides of the log's topic, for every partition, and stores them. A retention limit of -1
+// stays if they omit it. See also AlterConfig.
 func (l *Log) SetConfig(overrides Config) error {
 	defer runtime.KeepAlive(l)
 	config, failed := cConfig(C.KLOG_CONFIG_TOPIC, overrides)

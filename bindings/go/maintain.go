@@ -72,8 +72,7 @@ func (m *Manager) Retain(opts *RetainOptions) (RetainResult, error) {
 	return result, newError(status, &err)
 }
 
-// Retain applies retention to this log, even if its topic is unmanaged. See Options.Application for the default
-// retention.
+// Retain applies the stated retention limits to this log, even if its topic is unmanaged.
 func (l *Log) Retain(opts *RetainOptions) (RetainResult, error) {
 	defer runtime.KeepAlive(l)
 	result, status, err := retain(l.manager, l.c, opts)

@@ -35,7 +35,8 @@ type Options struct {
 	// num.recovery.threads.per.data.dir.
 	RecoveryThreads int
 	// HighWatermarkFromCheckpoint loads high watermarks from replication-offset-checkpoint; the caller moves them with
-	// Log.SetHighWatermark. By default they follow the log end, so a replica should set this at every Open.
+	// Log.SetHighWatermark. By default they follow the log end. Each log that is opened stores the choice, as with
+	// LogOptions.ManualHighWatermark.
 	HighWatermarkFromCheckpoint bool
 	// NoMmap disables memory mapping, so a Fetch holds a copy. Use it on network file systems, or if another process
 	// may truncate the files, which would raise SIGBUS.
@@ -47,12 +48,10 @@ type Options struct {
 	// Topics holds overrides by topic name. A topic listed here is managed: retention and compaction apply to it.
 	Topics map[string]Config
 	// Properties is text in the server.properties format, which may have topic.NAME.KEY lines. It is applied after
-	// Config.
+	// Config. An unknown key returns ErrUnknownConfig if it is a topic key, or starts with "log.", "klog." or "topic.".
+	// Any other may be a plug-in's, and is only a warning.
 	Properties string
-	// Application sets klog.defaults=application, unless Config or Properties state that key. Each log then keeps to
-	// the limits that are stated for it, and deletes nothing else. An unknown key in Properties returns ErrUnknownConfig.
-	//
-	// Without it Kafka's defaults apply, which can delete records: see docs/reference/topic-configuration.md.
+	// Application has no effect. The defaults that it selected apply to every manager.
 	Application bool
 }
 
@@ -127,7 +126,6 @@ func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 		}
 	}
 	flag(opts.CreateDirs, C.KLOG_OPEN_CREATE_DIRS)
-	flag(opts.Application, C.KLOG_OPEN_APPLICATION)
 	flag(opts.NoBackground, C.KLOG_OPEN_NO_BACKGROUND)
 	flag(opts.ReadOnly, C.KLOG_OPEN_READ_ONLY)
 	flag(opts.Consumer, C.KLOG_OPEN_CONSUMER)
@@ -140,9 +138,6 @@ func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 	if opts.BrokerEpoch != nil {
 		with.flags |= C.KLOG_OPEN_HAS_BROKER_EPOCH
 		with.broker_epoch = C.int64_t(*opts.BrokerEpoch)
-	}
-	if !opts.NoBackground && !opts.ReadOnly && !opts.Consumer && opts.Clock.IsZero() {
-		with.background_threads = 1
 	}
 	m := &Manager{manualClock: !opts.Clock.IsZero()}
 	m.configVersion.Store(1)
@@ -381,7 +376,7 @@ func (m *Manager) Checkpoint() error {
 // Tick runs the background tasks that are due (retention, compaction, flushes, checkpoints, file removal) and returns
 // when the next is due. With Options.Clock it first sets the clock to now; otherwise now is ignored.
 //
-// A later append can make a flush due before that time, so with flush.ms call Tick at least that often.
+// A later append can make a flush due before that time, so call Tick at least once a second, or as often as flush.ms.
 func (m *Manager) Tick(now time.Time) (next time.Time, failed error) {
 	result := C.klog_tick_result{struct_size: C.sizeof_klog_tick_result}
 	err := cError()

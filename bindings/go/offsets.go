@@ -81,6 +81,15 @@ func (l *Log) RaiseHighWatermark(offset int64) (int64, error) {
 	return int64(now), l.failed(status, &err)
 }
 
+// ReleaseHighWatermark durably clears the choice that LogOptions.ManualHighWatermark or
+// Options.HighWatermarkFromCheckpoint has stored. The high watermark then follows the log end offset, so all records are
+// committed.
+func (l *Log) ReleaseHighWatermark() error {
+	defer runtime.KeepAlive(l)
+	err := cError()
+	return l.failed(C.klog_high_watermark_release(l.c, &err), &err)
+}
+
 // AbortedTransaction is a transaction that was aborted.
 type AbortedTransaction struct {
 	ProducerID       int64
@@ -122,7 +131,8 @@ type ProducerState struct {
 	// LastSequence and LastOffset are those of its last batch, or -1 if it has none in this epoch.
 	LastSequence int32
 	LastOffset   int64
-	// LastTimestamp is the timestamp of its last batch or marker.
+	// LastTimestamp is the time of its last append, by which it expires. It is the timestamp of its last batch or marker
+	// during a transaction, in a broker's partition, and with klog.defaults=kafka.
 	LastTimestamp time.Time
 	// CoordinatorEpoch is that of its last transaction marker, or -1 if it has none.
 	CoordinatorEpoch int32

@@ -69,7 +69,7 @@ func (s *scenario) open() {
 	// Nothing is done by time: each step asks for what it wants.
 	manager, err := klog.Open(context.Background(), []string{s.dir}, &klog.Options{
 		Clock:  time.UnixMilli(s.now),
-		Config: klog.Config{"log.initial.task.delay.ms": "9223372036854775807"},
+		Config: klog.Config{"klog.defaults": "kafka", "log.initial.task.delay.ms": "9223372036854775807"},
 	})
 	if err != nil {
 		s.t.Fatal(err)

@@ -10,7 +10,6 @@ import (
 
 // AlterConfig sets and deletes single overrides of the log's topic and keeps the others. A deleted key takes its
 // inherited value. The changes are durable when it returns, and apply to all partitions; after an error none is made.
-// See Config for the default retention that a topic config turns on.
 func (l *Log) AlterConfig(set Config, deleteKeys ...string) error {
 	defer runtime.KeepAlive(l)
 	config, failed := cConfig(C.KLOG_CONFIG_TOPIC, set)
@@ -30,7 +29,7 @@ type ConfigEntry struct {
 	// Source is where the value comes from, such as "DYNAMIC_TOPIC_CONFIG" or "DEFAULT_CONFIG".
 	Source string
 	// Suspended is empty, or says why background work does not apply a cleanup policy or a retention limit:
-	// "application", "awaits-retention-ms", "not-stated", "protected", "unmanaged", "no-metadata", "unreadable" or "tiered".
+	// "not-stated", "built-in", "unmanaged", "no-metadata", "unreadable" or "tiered".
 	Suspended string
 }
 

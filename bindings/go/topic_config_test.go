@@ -52,7 +52,7 @@ func TestAlteredKeysAreStoredAndNothingExpiresUnasked(t *testing.T) {
 	for key, want := range map[string]klog.ConfigEntry{
 		"max.message.bytes": {Value: "5000", Source: "DYNAMIC_TOPIC_CONFIG"},
 		"segment.ms":        {Value: "604800000", Source: "DEFAULT_CONFIG"},
-		"retention.ms":      {Value: "604800000", Source: "DEFAULT_CONFIG", Suspended: "not-stated"},
+		"retention.ms":      {Value: "-1", Source: "DEFAULT_CONFIG"},
 	} {
 		if entries[key] != want {
 			t.Errorf("%s: got %v, want %v", key, entries[key], want)

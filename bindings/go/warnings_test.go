@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	klog "klog/bindings/go"
 )
@@ -50,24 +51,29 @@ func (l *logged) expect(t *testing.T, text string, times int) {
 
 const unknownKey = "no.such.key"
 
+func appendWithAgeLimit(t *testing.T, manager *klog.Manager, timestamp time.Time) {
+	t.Helper()
+	_, err := logOf(t, manager, klog.Config{"retention.ms": "60000"}).AppendOne(nil, []byte("v"), timestamp)
+	expectError(t, err, nil)
+}
+
 func TestWarningsAreLoggedWhenCloseReturns(t *testing.T) {
 	output := captureLog(t)
 	for round := 1; round <= 20; round++ {
 		manager := opened(t, &klog.Options{NoBackground: true, Properties: unknownKey + "=1"})
-		must[int64](t)(appendValues(t, logOf(t, manager, klog.Config{"cleanup.policy": "compact"}), "v").Roll())
+		appendWithAgeLimit(t, manager, time.Now().Add(30*time.Minute))
 		expectError(t, manager.Close(), nil)
 		output.expect(t, unknownKey, round)
 		// The close itself raises this warning.
-		output.expect(t, "nothing runs compaction", round)
+		output.expect(t, "future timestamp", round)
 		output.expect(t, "WARN config ", 2*round)
 	}
 }
 
 func TestWarningsAreLoggedWhileTheManagerIsOpen(t *testing.T) {
 	output := captureLog(t)
-	orders := appendValues(t, logOf(t, opened(t, &klog.Options{}), klog.Config{"compression.type": "lz4"}), "v")
-	must[klog.RetainResult](t)(orders.Retain(nil))
-	reach(t, func() bool { return strings.Contains(output.String(), "7 days") })
+	appendWithAgeLimit(t, opened(t, &klog.Options{}), time.UnixMilli(1))
+	reach(t, func() bool { return strings.Contains(output.String(), "already expired") })
 }
 
 func TestRecoveryIsLoggedAndOrdinaryUseIsNot(t *testing.T) {
@@ -88,10 +94,9 @@ func TestWithoutLoggingTheFirstStreamGetsTheWarnings(t *testing.T) {
 	klog.SetLogWarnings(false)
 	defer klog.SetLogWarnings(true)
 	manager := opened(t, &klog.Options{})
-	orders := appendValues(t, logOf(t, manager, klog.Config{"compression.type": "lz4"}), "v")
-	must[klog.RetainResult](t)(orders.Retain(nil))
+	appendWithAgeLimit(t, manager, time.UnixMilli(1))
 	events := must[[]klog.Event](t)(must[*klog.Events](t)(manager.Events(klog.EventConfig, 0)).Poll(within(t)))
-	if !strings.Contains(events[0].Text, "7 days") {
+	if !strings.Contains(events[0].Text, "already expired") {
 		t.Error(events)
 	}
 	expectError(t, manager.Close(), nil)

@@ -212,6 +212,51 @@ fn a_raised_high_watermark_never_falls() {
 }
 
 #[test]
+fn a_replica_keeps_its_high_watermark_until_it_is_released() {
+    let root = tempfile::tempdir().unwrap();
+    let high_watermark = |t| {
+        let mut info = init!(klog_log_info);
+        ok(|e| klog_log_get_info(t, &raw mut info, e));
+        info.high_watermark
+    };
+    // SAFETY: the pointer is writable.
+    let release = |t, e| unsafe { klog_high_watermark_release(t, e) };
+    let owner = manager(root.path());
+    let mut options = init!(klog_log_options);
+    options.flags = KLOG_LOG_CREATE | KLOG_LOG_MANUAL_HW;
+    let t = open(owner, "t", &options, null_mut()).1;
+    (0..3).for_each(|_| append_at(t, 1));
+    ok(|e| klog_high_watermark_set(t, 2, null_mut(), e));
+    close(owner);
+
+    let owner = manager(root.path());
+    let t = log(owner, "t");
+    append_at(t, 1);
+    assert_eq!((high_watermark(t), end_offset(t)), (2, 4));
+    close(owner);
+
+    let reader = manager_with_flags(root.path(), KLOG_OPEN_READ_ONLY);
+    let t = open(reader, "t", &init!(klog_log_options), null_mut()).1;
+    assert_eq!(high_watermark(t), 2);
+    refused(KLOG_ERR_READ_ONLY, "", |e| release(t, e));
+    close(reader);
+
+    let owner = manager(root.path());
+    let t = log(owner, "t");
+    assert_eq!(high_watermark(t), 2);
+    ok(|e| release(t, e));
+    assert_eq!(high_watermark(t), 4);
+    ok(|e| release(t, e));
+    ok(|e| klog_manager_close(owner, KLOG_CLOSE_ABANDON, -1, e));
+
+    let owner = manager(root.path());
+    let t = log(owner, "t");
+    append_at(t, 1);
+    assert_eq!(high_watermark(t), 5);
+    close(owner);
+}
+
+#[test]
 fn a_new_log_is_created_by_directory_id_beside_a_dead_directory() {
     let root = tempfile::tempdir().unwrap();
     let [first, second, dead] = ["first", "second", "dead"].map(|name| root.path().join(name));

@@ -84,6 +84,18 @@ pub(crate) fn manager(dir: &Path) -> klog_manager {
     manager
 }
 
+pub(crate) fn manager_with_flags(dir: &Path, flags: u32) -> klog_manager {
+    let path = CString::new(dir.to_str().unwrap()).unwrap();
+    let pointer = path.as_ptr();
+    let mut options = init!(klog_manager_options);
+    options.dirs = &raw const pointer;
+    options.dir_count = 1;
+    options.flags = flags;
+    let mut manager = klog_manager { id: 0 };
+    ok(|e| klog_manager_open(&raw const options, &raw mut manager, e));
+    manager
+}
+
 pub(crate) fn log(manager: klog_manager, topic: &str) -> klog_log {
     let topic = CString::new(topic).unwrap();
     let mut options = init!(klog_log_options);

@@ -16,6 +16,11 @@ use crate::asleep::woken;
 use crate::calls::*;
 use crate::waiting::{NEVER, append, options, token, waits};
 
+/// Without a thread, records stay queued until a call appends them.
+fn manager(dir: &std::path::Path) -> klog_manager {
+    manager_with_flags(dir, KLOG_OPEN_NO_BACKGROUND)
+}
+
 /// Adds a record; its ticket.
 fn add(appender: klog_appender, value: &[u8]) -> u64 {
     let one = record(b"k", value);

@@ -167,42 +167,6 @@ fn a_deleted_log_is_gone_and_can_be_made_again() {
 }
 
 #[test]
-fn a_thread_of_the_library_ticks_until_the_manager_is_closed() {
-    let root = tempfile::tempdir().unwrap();
-    let path = CString::new(root.path().to_str().unwrap()).unwrap();
-    let dirs = [path.as_ptr()];
-    let mut options = init!(klog_manager_options);
-    options.dirs = dirs.as_ptr();
-    options.dir_count = 1;
-    options.background_threads = 1;
-    let threads = || {
-        let tasks = std::fs::read_dir("/proc/self/task").unwrap();
-        let names = tasks
-            .filter_map(|task| std::fs::read_to_string(task.unwrap().path().join("comm")).ok());
-        names
-            .filter(|name| name.trim() == "klog-background")
-            .count()
-    };
-    let mut owner = klog_manager { id: 0 };
-    ok(|e| klog_manager_open(&raw const options, &raw mut owner, e));
-    let t = log(owner, "t");
-    ok(|e| klog_append_one(t, null(), 0, null(), 0, NOW, null_mut(), e));
-    // A thread gives itself its name, and the system lists it a moment longer than it takes to join it. Those of
-    // other tests end meanwhile.
-    let becomes = |count| {
-        let deadline = klog::io::Deadline::within(std::time::Duration::from_secs(30));
-        while threads() != count {
-            assert!(!deadline.has_passed(), "{} threads, not {count}", threads());
-            std::thread::yield_now();
-        }
-    };
-    becomes(1);
-    close(owner);
-    becomes(0);
-    close(manager(root.path()));
-}
-
-#[test]
 fn a_log_is_compacted_when_it_is_asked_for_or_by_ticks() {
     let root = tempfile::tempdir().unwrap();
     let (owner, t) = managed(root.path());

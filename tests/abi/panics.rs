@@ -257,6 +257,8 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
         // SAFETY: as above.
         "klog_high_watermark_raise" => unsafe { klog_high_watermark_raise(t, 0, null_mut(), e) },
         // SAFETY: as above.
+        "klog_high_watermark_release" => unsafe { klog_high_watermark_release(t, e) },
+        // SAFETY: as above.
         "klog_append_marker_with" => unsafe {
             klog_append_marker_with(t, 0, 0, 0, 0, null(), null_mut(), e)
         },

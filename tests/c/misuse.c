@@ -153,6 +153,7 @@ static void misuse_appender(klog_log log) {
 static void fork_with(klog_manager manager, klog_log log) {
     klog_record record;
     klog_appender appender = {0};
+    klog_appender_options lingering = KLOG_INIT(klog_appender_options);
     klog_append_result result = KLOG_INIT(klog_append_result);
     waits w = waits_of(manager, log);
     uint64_t ticket = 0;
@@ -160,7 +161,9 @@ static void fork_with(klog_manager manager, klog_log log) {
     int status = -1;
     pid_t child;
     memset(&record, 0, sizeof record);
-    EXPECT(KLOG_OK, klog_appender_open(log, NULL, &appender, &err));
+    /* The parent's thread must leave the record queued. */
+    lingering.linger_us = 600000000;
+    EXPECT(KLOG_OK, klog_appender_open(log, &lingering, &appender, &err));
     EXPECT(KLOG_OK, klog_appender_add(appender, &record, 1, 0, &ticket, &err));
     EXPECT(KLOG_OK, klog_log_end_offset(log, &before));
     child = fork();
@@ -184,6 +187,7 @@ static void fork_with(klog_manager manager, klog_log log) {
         wrong++;
     }
     EXPECT(KLOG_OK, klog_log_end_offset(log, &after));
+    EXPECT(KLOG_OK, klog_appender_flush(appender, -1, &err));
     EXPECT(KLOG_OK, klog_appender_wait(appender, ticket, -1, never, &result, &err));
     if (after != before || result.first_offset != before) {
         fprintf(stderr, "the child appended\n");

@@ -162,6 +162,7 @@ static void open_manager(void) {
     /* Nothing is done by time: each step asks for what it wants. */
     is_ok(klog_config_create(KLOG_CONFIG_BROKER, &options.config, &err));
     set(options.config, "log.initial.task.delay.ms", "9223372036854775807");
+    set(options.config, "klog.defaults", "kafka");
     options.dirs = &dir;
     options.dir_count = 1;
     options.flags = KLOG_OPEN_MANUAL_CLOCK;

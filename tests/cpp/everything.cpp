@@ -166,6 +166,25 @@ void rising_high_watermark(const std::filesystem::path &dir) {
     CHECK(log.raise_high_watermark(4).status() == KLOG_ERR_INVALID_ARGUMENT && MUST(log.info()).high_watermark == 2);
 }
 
+void released_high_watermark(const std::filesystem::path &dir) {
+    const auto path = dir / "released";
+    // Opens the log, appends a record unless the manager only reads, and returns the high watermark.
+    const auto reopened = [&](std::uint32_t flags, bool releases) {
+        klog::Manager manager = MUST(klog::Manager::open(path, {flags}));
+        klog::Log log = MUST(manager.log("t", 0));
+        if (flags != KLOG_OPEN_READ_ONLY) MUST(log.append("k", "v"));
+        if (releases) MUST(log.release_high_watermark());
+        return MUST(log.info()).high_watermark;
+    };
+    klog::Manager manager = MUST(klog::Manager::open(path, {KLOG_OPEN_CREATE_DIRS}));
+    klog::Log log = MUST(manager.log("t", 0, {KLOG_LOG_CREATE | KLOG_LOG_MANUAL_HW}));
+    for (int n = 0; n < 3; n++) MUST(log.append("k", "v"));
+    MUST(log.set_high_watermark(2));
+    MUST(manager.close());
+    CHECK(reopened(0, false) == 2 && reopened(KLOG_OPEN_READ_ONLY, false) == 2);
+    CHECK(reopened(0, true) == 5 && reopened(0, false) == 6);
+}
+
 void tail(const std::filesystem::path &dir) {
     klog::Manager manager = MUST(klog::Manager::open(dir / "tail", {KLOG_OPEN_CREATE_DIRS}));
     klog::Config compacted = MUST(klog::Config::topic());
@@ -733,6 +752,7 @@ int main(int argc, char **argv) {
     segments(dir);
     producer_state(dir);
     rising_high_watermark(dir);
+    released_high_watermark(dir);
     tail(dir);
     directories(dir);
     tables(dir);

@@ -124,7 +124,8 @@ void keys_and_values_mix_text_bytes_and_null(const path &dir) {
 
 std::int64_t stored_after_close(const path &dir, std::uint32_t flags) {
     {
-        auto manager = open_manager(dir);
+        // Without a thread, the records stay queued until the close.
+        auto manager = klog::Manager::open(dir, {KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_NO_BACKGROUND}).value();
         auto log = open_log(manager);
         auto appender = log.appender().value();
         for (int n = 0; n < 1000; n++) appender.add("k", "v").value();

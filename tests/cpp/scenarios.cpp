@@ -75,6 +75,7 @@ private:
         klog::Config config = must(klog::Config::broker());
         /* Nothing is done by time: each step asks for what it wants. */
         must(config.set("log.initial.task.delay.ms", "9223372036854775807"));
+        must(config.set("klog.defaults", "kafka"));
         klog::ManagerOptions options{0, &config};
         options.now_ms = now_;
         options.recovery_threads = loading_threads;

@@ -41,7 +41,7 @@ fn compile(scratch: &Path, name: &str, modules: &[&str]) -> PathBuf {
 fn run_life_cycles(arguments: &[&str]) {
     let scratch = scratch();
     let program = compile(scratch.path(), "life", &LIFE_MODULES);
-    for cycle in ["log", "application", "store"] {
+    for cycle in ["log", "background", "store"] {
         run(Command::new(&program)
             .arg(scratch.path().join(cycle))
             .arg(cycle)

@@ -8,12 +8,12 @@
 
 use klog_test_support::{native, skip};
 
-mod application;
 mod c_matrix;
 mod c_programs;
 mod c_samples;
 mod c_workers;
 mod cpp_programs;
+mod defaults;
 mod guide;
 mod host;
 mod outbox;

@@ -131,7 +131,8 @@ class Samples(unittest.TestCase):
 
     def retention(self, language):
         old, lines, new = self.write(language, "retention", "sample-readings")
-        segments, size = max(old.segments, 1) + 3, old.bytes + 300 * batch_size("sensor", "21.5")
+        # The segments of earlier runs are below the log start offset, so retention deletes them before the first append.
+        segments, size = 4, 300 * batch_size("sensor", "21.5")
         before = f"{segments} segments, {size} bytes, start offset {old.end}, end offset {old.end + 300}"
         deleted = f"{segments - new.segments} segments, {size - new.bytes} bytes"
         self.assertEqual(new.records, 100)

@@ -25,8 +25,7 @@ public final class Append {
             System.err.println("Usage: Append DIR\nAppends five records to the partition orders-0 in DIR.");
             System.exit(2);
         }
-        // With application(true), a log keeps to the limits that are stated, and deletes nothing else.
-        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(Paths.get(args[0])).application(true).createDirs(true));
+        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(Paths.get(args[0])).createDirs(true));
                 KlogLog log = manager.logOrCreate("orders", 0)) {
             run(log);
         } catch (KlogException e) {

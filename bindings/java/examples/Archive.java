@@ -33,9 +33,9 @@ public final class Archive {
             System.exit(2);
         }
         // Without limits or compaction, retention deletes only the segments below the log start offset.
-        KlogConfig config = KlogConfig.topic().set("cleanup.policy", "delete").set("retention.ms", -1).set("retention.bytes", -1);
+        KlogConfig config = KlogConfig.topic().set("cleanup.policy", "delete");
         // Background work is turned off, because it could delete an archived segment before the call below counts it.
-        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).application(true).createDirs(true).background(false);
+        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).createDirs(true).background(false);
         try (KlogManager manager = KlogManager.open(options);
                 KlogLog log = manager.log(new TopicPartition("sample-audit", 0), new KlogLogOptions().create(true).config(config))) {
             append(log);

@@ -35,7 +35,7 @@ public final class Changelog {
             System.err.println("Usage: Changelog DIR [KEY [VALUE]]");
             System.exit(2);
         }
-        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).application(true).createDirs(true);
+        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).createDirs(true);
         KlogLogOptions compacted = new KlogLogOptions().create(true).config(KlogConfig.topic().set("cleanup.policy", "compact"));
         try (KlogManager manager = KlogManager.open(options);
                 KlogLog log = manager.log(new TopicPartition("sample-settings", 0), compacted)) {

@@ -28,7 +28,7 @@ public final class Compaction {
         }
         KlogConfig config = KlogConfig.topic().set("cleanup.policy", "compact");
         // Background work is declined, because it could compact the log before the calls below do.
-        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).application(true).createDirs(true).background(false);
+        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).createDirs(true).background(false);
         try (KlogManager manager = KlogManager.open(options);
                 KlogLog log = manager.log(new TopicPartition("sample-prices", 0), new KlogLogOptions().create(true).config(config))) {
             run(log);

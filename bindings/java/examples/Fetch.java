@@ -28,7 +28,7 @@ public final class Fetch {
             System.err.println("Prints all records, or the first COUNT, waiting for more if needed [default: all orders 0].");
             System.exit(2);
         }
-        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(Paths.get(args[0])).application(true).readOnly(true));
+        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(Paths.get(args[0])).readOnly(true));
                 KlogLog log = manager.log(new TopicPartition(topic, partition))) {
             fetchBatches(log);
             System.out.println(follow ? "; waiting for the first " + count + " records" : "");

@@ -36,8 +36,8 @@ public final class Recorder {
             System.err.println("Usage: Recorder DIR");
             System.exit(2);
         }
-        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).application(true).createDirs(true);
-        KlogConfig config = KlogConfig.topic().set("retention.bytes", 10_000_000).set("flush.ms", 1000);
+        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).createDirs(true);
+        KlogConfig config = KlogConfig.topic().set("retention.bytes", 10_000_000);
         try (KlogManager manager = KlogManager.open(options);
                 KlogLog log = manager.log(new TopicPartition("sample-lines", 0), new KlogLogOptions().create(true).config(config))) {
             for (byte[] line = readLine(System.in); line != null; line = readLine(System.in)) {

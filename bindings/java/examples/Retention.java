@@ -22,11 +22,10 @@ public final class Retention {
             System.err.println("Usage: Retention DIR\nAppends 300 records to sample-readings-0 in DIR, then deletes its oldest segments.");
             System.exit(2);
         }
-        // The config replaces the topic's stored overrides. It keeps records for an hour; retention.bytes would limit the size.
-        KlogConfig config = KlogConfig.topic().set("retention.ms", "3600000");
-        // Background work and retention at rolls are turned off, because they could delete the segments before the calls below do.
-        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).application(true).createDirs(true).background(false)
-                .config(KlogConfig.broker().set("klog.retention.on.roll", false));
+        // The config replaces the topic's stored overrides. It states no limit, so every record is kept for now.
+        KlogConfig config = KlogConfig.topic().set("cleanup.policy", "delete");
+        // Background work is declined, because it could delete the segments before the calls below do.
+        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).createDirs(true).background(false);
         try (KlogManager manager = KlogManager.open(options);
                 KlogLog log = manager.log(new TopicPartition("sample-readings", 0), new KlogLogOptions().create(true).config(config))) {
             run(manager, log);
@@ -49,6 +48,9 @@ public final class Retention {
             log.roll();
         }
         describe(log, "before");
+
+        // Keep records for an hour; retention.bytes would limit the size.
+        log.alterConfig(KlogConfig.topic().set("retention.ms", 3_600_000));
 
         RetainResult result = manager.retain(log, /* dryRun= */ true);
         System.out.println("dry run: would delete " + result.segmentsDeleted() + " segments, " + result.bytesDeleted() + " bytes");

@@ -43,7 +43,7 @@ public final class Stock {
             System.err.println("Usage: Stock DIR");
             System.exit(2);
         }
-        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).application(true).createDirs(true);
+        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).createDirs(true);
         KlogLogOptions compacted = new KlogLogOptions().create(true).config(KlogConfig.topic().set("cleanup.policy", "compact"));
         try (KlogManager manager = KlogManager.open(options);
                 KlogLog log = manager.log(new TopicPartition("stock", 0), compacted);

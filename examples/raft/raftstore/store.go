@@ -47,13 +47,10 @@ func Open(dir string, segmentBytes int) (*Store, error) {
 // Close closes both stores. Shut raft down first.
 func (s *Store) Close() error { return s.manager.Close() }
 
-// openLog opens a log that never deletes a record because of its age or the log's size.
+// openLog opens a log without limits, so that only raft deletes its records.
 func openLog(manager *klog.Manager, topic string, segmentBytes int) (*klog.Log, error) {
 	log, err := manager.Log(topic, 0, &klog.LogOptions{Create: true, Config: klog.Config{
-		"retention.ms":         "-1",
-		"retention.bytes":      "-1",
 		"segment.bytes":        strconv.Itoa(segmentBytes),
-		"file.delete.delay.ms": "0",
 		"index.interval.bytes": "0", // Index every batch, so that a read needs no scan.
 	}})
 	if err != nil {

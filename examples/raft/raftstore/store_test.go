@@ -106,10 +106,7 @@ func TestRetentionDeletesNothingAfterTenYears(t *testing.T) {
 	check(t, f.SetUint64([]byte("term"), 7))
 	check(t, f.StoreLogs(newEntries(1, 30, 1, 100_000)))
 	check(t, f.Close())
-	later, err := klog.Open(context.Background(), []string{f.dir}, &klog.Options{
-		Clock:  time.Now().AddDate(10, 0, 0),
-		Config: klog.Config{"klog.unmanaged.topics": "manage", "log.retention.bytes": "1"},
-	})
+	later, err := klog.Open(context.Background(), []string{f.dir}, &klog.Options{Clock: time.Now().AddDate(10, 0, 0)})
 	check(t, err)
 	defer later.Close()
 	if deleted, err := later.Retain(nil); err != nil || deleted.Segments != 0 {

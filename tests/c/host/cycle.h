@@ -13,7 +13,7 @@ struct cycle {
     /* Opens the directory again and compares it with the ledger. This is also the last step of `run`. */
     void (*read_back)(void);
 };
-extern const struct cycle log_cycle, application_cycle, store_cycle;
+extern const struct cycle log_cycle, background_cycle, store_cycle;
 
 /* The timeout of the store's calls. It is null by default, which means no limit. */
 extern const klog_call *store_call;

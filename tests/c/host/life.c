@@ -1,7 +1,7 @@
 /* Runs a life cycle in child processes, and checks that klog never kills or hangs its host.
  *
- *     life DIR log|application|store errors|interrupts|blocks FIRST_SEED COUNT
- *     life DIR log|application|store mappings|hardened
+ *     life DIR log|background|store errors|interrupts|blocks FIRST_SEED COUNT
+ *     life DIR log|background|store mappings|hardened
  *
  * In every run, the child must exit normally, without a panic or a wrong record. No klog call may fail unless an errno other
  * than EINTR was injected or a timeout is set. A second child then opens the directory without faults, and must find every
@@ -18,7 +18,7 @@
 #include "plan.h"
 #include "require.h"
 
-static const struct cycle *const cycles[] = {&log_cycle, &application_cycle, &store_cycle, NULL};
+static const struct cycle *const cycles[] = {&log_cycle, &background_cycle, &store_cycle, NULL};
 static const klog_call brief = {.timeout_ms = 300};
 static const struct mode {
     const char *name;

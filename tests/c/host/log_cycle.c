@@ -1,4 +1,4 @@
-/* The life cycle of the log API, with and without KLOG_OPEN_APPLICATION. */
+/* The life cycle of the log API, with and without background threads. */
 #include <string.h>
 
 #include "cycle.h"
@@ -192,7 +192,7 @@ static void compact(void) {
 }
 
 static void delete_log(void) {
-    klog_log log = create_log("deleted", "retention.ms=-1");
+    klog_log log = create_log("deleted", "");
     TRY(klog_append_one(log, NULL, 0, "value", 5, KLOG_TIMESTAMP_NOW, NULL, &error));
     TRY(klog_log_delete(log, 0, &error));
     TRY(klog_log_close(log));
@@ -248,10 +248,10 @@ static void run(uint32_t flags) {
     read_back(flags);
 }
 
-static void run_plain(void) { run(0); }
-static void read_back_plain(void) { read_back(0); }
+static void run_plain(void) { run(KLOG_OPEN_NO_BACKGROUND); }
+static void read_back_plain(void) { read_back(KLOG_OPEN_NO_BACKGROUND); }
 const struct cycle log_cycle = {"log", run_plain, read_back_plain};
 
-static void run_application(void) { run(KLOG_OPEN_APPLICATION); }
-static void read_back_application(void) { read_back(KLOG_OPEN_APPLICATION); }
-const struct cycle application_cycle = {"application", run_application, read_back_application};
+static void run_background(void) { run(0); }
+static void read_back_background(void) { read_back(0); }
+const struct cycle background_cycle = {"background", run_background, read_back_background};

@@ -27,7 +27,7 @@ func main() {
 
 func run(ctx context.Context, dir string) (err error) {
 	// With Application, a log keeps to the limits that are stated, and deletes nothing else.
-	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{Application: true, CreateDirs: true})
+	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true})
 	if err != nil {
 		return err
 	}

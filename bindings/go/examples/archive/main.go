@@ -31,14 +31,14 @@ func main() {
 }
 
 func run(ctx context.Context, dir, archive string) (err error) {
-	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{Application: true, CreateDirs: true, NoBackground: true})
+	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true, NoBackground: true})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, manager.Close()) }()
 
 	// Without a limit, retention deletes only the segments below the log start offset, which are archived.
-	config := klog.Config{"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
+	config := klog.Config{"cleanup.policy": "delete"}
 	log, err := manager.Log("sample-audit", 0, &klog.LogOptions{Create: true, Config: config})
 	if err != nil {
 		return err

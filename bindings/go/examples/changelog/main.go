@@ -36,7 +36,7 @@ func apply(settings map[string]string, change klog.Record) {
 }
 
 func run(ctx context.Context, dir string, args []string) (err error) {
-	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{Application: true, CreateDirs: true})
+	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true})
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ func main() {
 
 func run(ctx context.Context, dir string) (err error) {
 	// Background work is declined, because it could compact the log before the calls below do.
-	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{Application: true, CreateDirs: true, NoBackground: true})
+	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true, NoBackground: true})
 	if err != nil {
 		return err
 	}

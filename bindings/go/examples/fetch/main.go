@@ -44,7 +44,7 @@ func main() {
 }
 
 func run(ctx context.Context, dir string, count int, topic string, partition int32) error {
-	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{Application: true, ReadOnly: true})
+	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{ReadOnly: true})
 	if err != nil {
 		return err
 	}

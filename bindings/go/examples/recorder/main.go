@@ -29,13 +29,13 @@ func main() {
 }
 
 func run(ctx context.Context, dir string) (err error) {
-	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{Application: true, CreateDirs: true})
+	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, manager.Close()) }()
 
-	config := klog.Config{"retention.bytes": "10000000", "flush.ms": "1000"}
+	config := klog.Config{"retention.bytes": "10000000"}
 	log, err := manager.Log("sample-lines", 0, &klog.LogOptions{Create: true, Config: config})
 	if err != nil {
 		return err

@@ -27,17 +27,15 @@ func main() {
 }
 
 func run(ctx context.Context, dir string) (err error) {
-	// Background work and retention at rolls are turned off, because they could delete the segments before the calls below do.
-	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{
-		Application: true, CreateDirs: true, NoBackground: true, Config: klog.Config{"klog.retention.on.roll": "false"},
-	})
+	// Background work is declined, because it could delete the segments before the calls below do.
+	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true, NoBackground: true})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, manager.Close()) }()
 
-	// The config replaces the topic's stored overrides. It keeps records for an hour; retention.bytes would limit the size.
-	config := klog.Config{"retention.ms": "3600000"}
+	// The config replaces the topic's stored overrides. It states no limit, so every record is kept for now.
+	config := klog.Config{"cleanup.policy": "delete"}
 	log, err := manager.Log("sample-readings", 0, &klog.LogOptions{Create: true, Config: config})
 	if err != nil {
 		return err
@@ -60,6 +58,11 @@ func run(ctx context.Context, dir string) (err error) {
 		}
 	}
 	if err := describe(log, "before"); err != nil {
+		return err
+	}
+
+	// Keep records for an hour; retention.bytes would limit the size.
+	if err := log.AlterConfig(klog.Config{"retention.ms": "3600000"}); err != nil {
 		return err
 	}
 

@@ -44,7 +44,7 @@ func main() {
 		log.Fatal("usage: stock DIR")
 	}
 	ctx := context.Background()
-	manager, err := klog.Open(ctx, os.Args[1:], &klog.Options{Application: true, CreateDirs: true})
+	manager, err := klog.Open(ctx, os.Args[1:], &klog.Options{CreateDirs: true})
 	check(err)
 	stock, err := manager.Log("stock", 0, &klog.LogOptions{Create: true, Config: klog.Config{"cleanup.policy": "compact"}})
 	check(err)

@@ -103,9 +103,12 @@ int main(int argc, char **argv) {
     }
     open.dirs = (const char *const *)&argv[1];
     open.dir_count = 1;
-    open.flags = KLOG_OPEN_CREATE_DIRS;
+    open.flags = KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_NO_BACKGROUND;
     create.flags = KLOG_LOG_CREATE;
+    must(klog_config_create(KLOG_CONFIG_BROKER, &open.config, &err));
+    must(klog_config_load(open.config, "klog.defaults=kafka", KLOG_NTS, &err));
     must(klog_manager_open(&open, &manager, &err));
+    klog_config_close(open.config);
     must(klog_log_open(manager, "appended", KLOG_NTS, 0, &create, &appended, &err));
     must(klog_log_open(manager, "scanned", KLOG_NTS, 0, &create, &scanned, &err));
     for (int n = 0; n < SCANNED; n += BATCH) {

@@ -35,8 +35,7 @@ public final class ConfigEntry {
     /**
      * Returns why background work does not apply this cleanup policy or retention limit.
      *
-     * @return empty if it is applied; otherwise application, awaits-retention-ms, not-stated, protected, unmanaged, no-metadata,
-     *     unreadable or tiered
+     * @return empty if it is applied; otherwise not-stated, built-in, unmanaged, no-metadata, unreadable or tiered
      */
     public String suspended() {
         return suspended;

@@ -46,8 +46,7 @@ public final class KlogConfig {
     }
 
     /**
-     * Creates an empty topic configuration, for keys such as {@code cleanup.policy}. See {@link KlogManagerOptions#application} for
-     * the default retention of a topic with a config.
+     * Creates an empty topic configuration, for keys such as {@code cleanup.policy}. Only a stated limit deletes records.
      *
      * @return all defaults
      */
@@ -154,8 +153,10 @@ public final class KlogConfig {
     }
 
     /**
-     * Parses text in the server.properties format; {@code topic.NAME.KEY} lines set topic overrides. {@link
-     * KlogManager#report()} lists unknown keys. With {@link KlogManagerOptions#application}, the call that uses the text refuses them.
+     * Parses text in the server.properties format; {@code topic.NAME.KEY} lines set topic overrides.
+     *
+     * <p>An unknown key is refused. In a broker configuration that applies to topic keys, and to keys that start with {@code log.},
+     * {@code klog.} or {@code topic.}. Any other may be a plug-in's, and {@link KlogManager#report()} only lists it.
      *
      * @param properties the text
      * @return this

@@ -16,6 +16,10 @@ public final class KlogGroup {
     /**
      * Opens a cursor at the committed offset. Reading commits nothing: call {@link #commit}.
      *
+     * <p>If compaction has removed a tombstone that the group has not read, this call or a read of the cursor throws {@link
+     * io.klog.errors.OffsetOutOfRangeException} once. The group keeps its position, but state that was built from the log may still
+     * have the key.
+     *
      * @param reset what applies without a readable offset
      * @param options the options; null for the defaults
      * @return the cursor, which the caller must close

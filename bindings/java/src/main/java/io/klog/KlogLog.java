@@ -444,8 +444,8 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Finds the first record at or after a timestamp. With Kafka's defaults it searches only the first segment whose
-     * largest timestamp reaches it, even if delete-records has removed the matches there.
+     * Finds the first record at or after a timestamp. Unlike in Kafka, the search continues after a segment whose
+     * matching records were deleted or compacted.
      *
      * @param timestamp in ms since 1970, or {@link #LATEST}, {@link #EARLIEST}, {@link #MAX_TIMESTAMP}. {@link
      *     Cursor#FROM_LATEST} and {@link Cursor#FROM_EARLIEST} mean the same as the first two.
@@ -516,6 +516,15 @@ public final class KlogLog implements AutoCloseable {
      */
     public long raiseHighWatermark(long offset) {
         return Call.number((calls, frame) -> calls.highWatermarkRaise(id(frame), offset, frame.number(), frame.error()));
+    }
+
+    /**
+     * Durably clears the choice that {@link KlogLogOptions#manualHighWatermark} or {@link
+     * KlogManagerOptions#highWatermarksFromCheckpoint} has stored. The high watermark then follows the log end offset, so all
+     * records are committed.
+     */
+    public void releaseHighWatermark() {
+        Call.run((calls, frame) -> calls.highWatermarkRelease(id(frame), frame.error()));
     }
 
     /** Makes all of the log durable. A failure takes the log's directory offline. */
@@ -622,7 +631,7 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Applies retention to this log. See {@link KlogManagerOptions#application} for the default retention.
+     * Applies the stated retention limits to this log.
      *
      * @return what was deleted
      */

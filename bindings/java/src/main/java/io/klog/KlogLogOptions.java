@@ -95,9 +95,8 @@ public final class KlogLogOptions {
 
     /**
      * Lets the caller move the high watermark with {@link KlogLog#setHighWatermark}. It resumes from its checkpoint,
-     * clamped to the log, or from the log start if it has none. Opening the log with neither this nor
-     * {@link KlogManagerOptions#highWatermarksFromCheckpoint} raises it to the log end for good. A log that klog has created
-     * stores the choice, so that retention and compaction keep to the checkpoint until it is opened again.
+     * clamped to the log, or from the log start if it has none. A log that klog has created stores the choice, and every later
+     * open honours it, with or without this option, until {@link KlogLog#releaseHighWatermark}.
      *
      * @param on true to enable
      * @return this

@@ -102,8 +102,7 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Opens directories with Kafka's defaults, creating them if necessary. Background work is off; see {@link
-     * KlogManagerOptions#application}.
+     * Opens directories with the default options, creating them if necessary.
      *
      * @param dirs log directories
      * @return the new object, which the caller must close
@@ -334,7 +333,7 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Applies retention now. A named log gets the default retention; see {@link KlogManagerOptions#application}.
+     * Applies the stated retention limits now.
      *
      * @param only this log; null for all that are managed and not compacted
      * @param dryRun true to only report what would be deleted
@@ -410,7 +409,7 @@ public final class KlogManager implements AutoCloseable {
 
     /**
      * Runs the background tasks that are due: retention, compaction, flushes, checkpoints and file removal. A later
-     * append can make a flush due before the returned time, so with {@code flush.ms} call this at least that often.
+     * append can make a flush due before the returned time, so call this at least once a second, or as often as {@code flush.ms}.
      *
      * @return what was done, and when to call again
      */

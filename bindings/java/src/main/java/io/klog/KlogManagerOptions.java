@@ -45,12 +45,9 @@ public final class KlogManagerOptions {
     }
 
     /**
-     * Sets {@code klog.defaults=application}, unless the configuration states that key. Each log then keeps to the limits that are
-     * stated for it, and deletes nothing else. Unknown keys are refused, and {@link #background} is on by default.
+     * Has no effect. The defaults that it selected apply to every manager.
      *
-     * <p>Without it Kafka's defaults apply, which can delete records: see docs/reference/topic-configuration.md.
-     *
-     * @param on true to enable
+     * @param on ignored
      * @return this
      */
     public KlogManagerOptions application(boolean on) {
@@ -92,7 +89,7 @@ public final class KlogManagerOptions {
 
     /**
      * Loads high watermarks from the checkpoints; {@link KlogLog#setHighWatermark} moves them. By default they follow
-     * the log end, so a replica should set this at every open.
+     * the log end. Each log that is opened stores the choice, as with {@link KlogLogOptions#manualHighWatermark}.
      *
      * @param on true to enable
      * @return this
@@ -102,8 +99,8 @@ public final class KlogManagerOptions {
     }
 
     /**
-     * Runs background tasks in library threads. Without them, periodic retention, compaction and {@code flush.ms} apply only
-     * when the caller calls {@link KlogManager#tick()}. It is off by default, except with {@link #application} and the system clock.
+     * Runs background tasks in library threads. Without them, periodic retention, compaction and background syncs run only
+     * when the caller calls {@link KlogManager#tick()}. It is on by default, except with a manual clock or in a manager that only reads.
      *
      * @param on true to enable, false to disable
      * @return this

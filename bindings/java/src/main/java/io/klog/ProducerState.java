@@ -61,7 +61,8 @@ public final class ProducerState {
     }
 
     /**
-     * Returns the timestamp of the producer's last batch or marker.
+     * Returns the time of the producer's last append, by which it expires. It is the timestamp of its last batch or marker during a
+     * transaction, in a broker's partition, and with {@code klog.defaults=kafka}.
      *
      * @return the time in ms since 1970
      */

@@ -41,7 +41,7 @@ class CloseTest {
                 () -> log.endTransaction(1, (short) 0, true, 0), log::metrics, log::refresh,
                 () -> log.endTransaction(1, 0, true, 0, null), log::segments, () -> log.producer(1), () -> log.raiseHighWatermark(0),
                 () -> log.await(OffsetKind.LOG_END, 0, Duration.ZERO), () -> log.whenReached(OffsetKind.DURABLE, 0),
-                () -> log.appender(null), () -> log.read(0, ByteBuffer.allocate(100), null, Duration.ZERO));
+                log::releaseHighWatermark, () -> log.appender(null), () -> log.read(0, ByteBuffer.allocate(100), null, Duration.ZERO));
     }
 
     private static List<Executable> callsOn(KlogManager manager) {

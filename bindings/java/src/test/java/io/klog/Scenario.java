@@ -150,7 +150,7 @@ final class Scenario {
     private void open() {
         // Nothing is done by time: each step asks for what it wants.
         manager = KlogManager.open(new KlogManagerOptions(dir).manualClock(now)
-                .config(KlogConfig.broker().set("log.initial.task.delay.ms", Long.MAX_VALUE)));
+                .config(KlogConfig.broker().set("klog.defaults", "kafka").set("log.initial.task.delay.ms", Long.MAX_VALUE)));
     }
 
     private void openTopic() {

@@ -24,7 +24,8 @@ class TopicConfigTest {
             assertEquals("DYNAMIC_TOPIC_CONFIG", entries.get("max.message.bytes").source());
             assertEquals("", entries.get("max.message.bytes").suspended());
             assertEquals("DEFAULT_CONFIG", entries.get("segment.ms").source());
-            assertEquals("not-stated", entries.get("retention.ms").suspended());
+            assertEquals("-1", entries.get("retention.ms").value());
+            assertEquals("DEFAULT_CONFIG", entries.get("retention.ms").source());
         }
     }
 }

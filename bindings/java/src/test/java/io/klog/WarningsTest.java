@@ -73,9 +73,10 @@ class WarningsTest {
         return log;
     }
 
-    private static void applyDefaultRetention(KlogManager manager) {
-        try (KlogLog log = appended(manager, KlogConfig.topic().set("compression.type", "lz4"))) {
-            log.retain();
+    private static void appendWithAgeLimit(KlogManager manager, long timestamp) {
+        KlogLogOptions options = new KlogLogOptions().create(true).config(KlogConfig.topic().set("retention.ms", 60_000));
+        try (KlogLog log = manager.log(new TopicPartition("t", 0), options)) {
+            log.append(timestamp, null, new byte[1]);
         }
     }
 
@@ -97,13 +98,12 @@ class WarningsTest {
     @Test
     void warningsAreLoggedWhenCloseReturns() {
         for (int round = 1; round <= 20; round++) {
-            try (KlogManager manager = KlogManager.open(withUnknownKey(dir.resolve("d" + round)));
-                    KlogLog log = appended(manager, KlogConfig.topic().set("cleanup.policy", "compact"))) {
-                log.roll();
+            try (KlogManager manager = KlogManager.open(withUnknownKey(dir.resolve("d" + round)).background(false))) {
+                appendWithAgeLimit(manager, System.currentTimeMillis() + TimeUnit.MINUTES.toMillis(30));
             }
             assertEquals(round, count("WARNING config: ", UNKNOWN_KEY), messages.toString());
             // The close itself raises this warning.
-            assertEquals(round, count("WARNING config: ", "nothing runs compaction"), messages.toString());
+            assertEquals(round, count("WARNING config: ", "future timestamp"), messages.toString());
             assertEquals(2 * round, messages.size(), messages.toString());
         }
     }
@@ -111,7 +111,7 @@ class WarningsTest {
     @Test
     void aReaderBesideARunningOwnerLogsNothing() {
         try (KlogManager owner = KlogManager.open(new KlogManagerOptions(dir))) {
-            appended(owner, KlogConfig.topic().set("retention.ms", -1)).close();
+            appended(owner, KlogConfig.topic()).close();
             KlogManager.open(new KlogManagerOptions(dir).readOnly(true)).close();
         }
         assertEquals(0, messages.size(), messages.toString());
@@ -119,10 +119,10 @@ class WarningsTest {
 
     @Test
     void warningsAreLoggedWhileTheManagerIsOpen() throws InterruptedException {
-        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(dir).background(true))) {
-            applyDefaultRetention(manager);
+        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(dir))) {
+            appendWithAgeLimit(manager, 1);
             String message = String.valueOf(messages.poll(1, TimeUnit.MINUTES));
-            assertTrue(message.contains("7 days"), message);
+            assertTrue(message.contains("already expired"), message);
         }
     }
 
@@ -141,11 +141,11 @@ class WarningsTest {
 
     @Test
     void withoutLoggingTheFirstStreamGetsTheWarnings() {
-        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(dir).background(true).logWarnings(false))) {
-            applyDefaultRetention(manager);
+        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(dir).logWarnings(false))) {
+            appendWithAgeLimit(manager, 1);
             try (EventStream stream = manager.events(EnumSet.of(EventType.CONFIG), 0)) {
                 String events = stream.poll().toString();
-                assertTrue(events.contains("7 days"), events);
+                assertTrue(events.contains("already expired"), events);
             }
         }
         assertEquals(List.of(), List.copyOf(messages));

@@ -1,8 +1,10 @@
 package io.klog.bench;
 
 import io.klog.Cursor;
+import io.klog.KlogConfig;
 import io.klog.KlogLog;
 import io.klog.KlogManager;
+import io.klog.KlogManagerOptions;
 import io.klog.RecordBatchBuilder;
 import io.klog.RecordView;
 import java.io.IOException;
@@ -36,7 +38,8 @@ public class KlogBenchmark {
     @Setup
     public void open() throws IOException {
         dir = Scratch.directory();
-        manager = KlogManager.open(dir);
+        KlogConfig likeKafka = KlogConfig.broker().set("klog.defaults", "kafka");
+        manager = KlogManager.open(new KlogManagerOptions(dir).createDirs(true).background(false).config(likeKafka));
         appended = manager.logOrCreate("appended", 0);
         scanned = manager.logOrCreate("scanned", 0);
         for (int n = 0; n < Records.SCANNED; n += Records.BATCH) {

@@ -12,13 +12,14 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.Consumer;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** A manager with klog.defaults=application. */
-class ApplicationTest {
+/** A manager with the default options. */
+class DefaultsTest {
     @TempDir
     Path dir;
 
@@ -30,7 +31,7 @@ class ApplicationTest {
     void retentionBytesHoldsWithoutTicks() {
         int limit = 1 << 20;
         byte[] value = new byte[64 << 10];
-        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(dir).application(true).background(false));
+        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(dir).background(false));
                 KlogLog log = orders(manager, KlogConfig.topic().set("retention.bytes", limit))) {
             for (int n = 0; n < 100; n++) {
                 log.append(null, value);
@@ -40,28 +41,56 @@ class ApplicationTest {
         }
     }
 
-    @ParameterizedTest
-    @ValueSource(booleans = {true, false})
-    void aCodecDeletesRecordsOnlyWithKafkasDefaults(boolean application) {
+    @Test
+    void aCodecDeletesNothingAfterEightDays() {
         long now = 1_700_000_000_000L;
-        KlogManagerOptions options = new KlogManagerOptions(dir).application(application).manualClock(now).logWarnings(false);
-        try (KlogManager manager = KlogManager.open(options);
+        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(dir).manualClock(now));
                 KlogLog log = orders(manager, KlogConfig.topic().set("compression.type", "lz4"))) {
             log.append(null, new byte[1]);
             manager.tick(now + Duration.ofDays(8).toMillis());
             log.retain();
-            assertEquals(application ? 0 : 1, log.info().logStartOffset());
-            assertEquals(application ? "application" : "", log.describeConfig().get("retention.ms").suspended());
+            assertEquals(0, log.info().logStartOffset());
+            assertEquals("-1", log.describeConfig().get("retention.ms").value());
         }
     }
 
     @Test
-    void aMisspeltKeyIsRefused() {
-        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(dir).application(true))) {
-            KlogConfig misspelt = KlogConfig.topic().load("cleanup.polcy=compact");
-            String message = assertThrows(InvalidConfigurationException.class, () -> orders(manager, misspelt)).getMessage();
-            assertTrue(message.contains("cleanup.policy"), message);
+    void anAppendIsSyncedInTheBackground() throws InterruptedException {
+        try (KlogManager manager = KlogManager.open(dir); KlogLog log = orders(manager, null)) {
+            log.append(null, new byte[1]);
+            for (int round = 0; round < 2000 && log.info().recoveryPoint() < 1; round++) {
+                Thread.sleep(10);
+            }
+            assertEquals(1, log.info().recoveryPoint());
         }
+    }
+
+    private long highWatermarkAfter(KlogManagerOptions options, KlogLogOptions logOptions, Consumer<KlogLog> change) {
+        try (KlogManager manager = KlogManager.open(options); KlogLog log = manager.log(new TopicPartition("replica", 0), logOptions)) {
+            change.accept(log);
+            return log.info().highWatermark();
+        }
+    }
+
+    @Test
+    void aReplicaKeepsItsHighWatermarkUntilItIsReleased() {
+        KlogManagerOptions owner = new KlogManagerOptions(dir);
+        KlogLogOptions plain = new KlogLogOptions();
+        Consumer<KlogLog> append = log -> log.append(null, new byte[1]);
+        assertEquals(1, highWatermarkAfter(owner, new KlogLogOptions().create(true).manualHighWatermark(true),
+                append.andThen(append).andThen(log -> log.setHighWatermark(1))));
+        assertEquals(1, highWatermarkAfter(owner, plain, append));
+        assertEquals(1, highWatermarkAfter(new KlogManagerOptions(dir).readOnly(true), plain,
+                log -> assertEquals(Status.READ_ONLY, assertThrows(KlogException.class, log::releaseHighWatermark).status())));
+        assertEquals(3, highWatermarkAfter(owner, plain, KlogLog::releaseHighWatermark));
+        assertEquals(4, highWatermarkAfter(owner, plain, append));
+    }
+
+    @Test
+    void aMisspeltKeyIsRefused() {
+        KlogConfig config = KlogConfig.topic();
+        String message = assertThrows(InvalidConfigurationException.class, () -> config.load("cleanup.polcy=compact")).getMessage();
+        assertTrue(message.contains("cleanup.policy"), message);
     }
 
     /** Crashes a manager without background work, and recovers it with the default. It has its own threads and standard error. */
@@ -82,7 +111,7 @@ class ApplicationTest {
         private static KlogManagerOptions options(String dir, String setting) {
             KlogManagerOptions options = new KlogManagerOptions(Path.of(dir));
             KlogConfig key = KlogConfig.broker().set("klog.defaults", "application");
-            return setting.equals("key") ? options.config(key) : options.application(true);
+            return setting.equals("key") ? options.config(key) : options.application(setting.equals("option"));
         }
 
         public static void main(String[] args) throws InterruptedException {
@@ -104,7 +133,7 @@ class ApplicationTest {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"option", "key"})
+    @ValueSource(strings = {"none", "option", "key"})
     void threadsRunUnlessDeclinedAndOnlyTheLoggerGetsAWarning(String setting) throws IOException {
         Here.Ended ended = Here.java("-cp", Here.jar() + File.pathSeparator + System.getProperty("klog.test.classes"),
                 Restart.class.getName(), dir.toString(), setting);

@@ -1,8 +1,9 @@
-/* A manager with klog.defaults=application. Usage: application DIR */
+/* A manager with the default options. Usage: defaults DIR */
 #include "store_check.hpp"
 
 #include <unistd.h>
 
+#include <chrono>
 #include <iterator>
 #include <string>
 #include <thread>
@@ -10,8 +11,6 @@
 namespace {
 
 using std::filesystem::path;
-
-constexpr std::uint32_t application = KLOG_OPEN_APPLICATION | KLOG_OPEN_CREATE_DIRS;
 
 klog::Result<klog::Log> open_log(klog::Manager &manager, std::string_view properties) {
     auto config = must(klog::Config::topic());
@@ -22,7 +21,7 @@ klog::Result<klog::Log> open_log(klog::Manager &manager, std::string_view proper
 void retention_bytes_holds_without_ticks(const path &dir) {
     constexpr std::uint64_t limit = 1U << 20U;
     const std::string value(65536, 'v');
-    auto manager = must(klog::Manager::open(dir, {application | KLOG_OPEN_NO_BACKGROUND}));
+    auto manager = must(klog::Manager::open(dir, {KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_NO_BACKGROUND}));
     auto log = must(open_log(manager, "retention.bytes=" + std::to_string(limit)));
     for (int n = 0; n < 100; n++) {
         must(log.append("k", value));
@@ -30,24 +29,31 @@ void retention_bytes_holds_without_ticks(const path &dir) {
     }
 }
 
-std::int64_t start_offset_after_eight_days(const path &dir, std::uint32_t flags) {
+void a_codec_deletes_nothing(const path &dir) {
     constexpr std::int64_t now_ms = 1'700'000'000'000;
     constexpr std::int64_t day_ms = 86'400'000;
-    klog::ManagerOptions options{flags};
+    klog::ManagerOptions options{KLOG_OPEN_CREATE_DIRS};
     options.now_ms = now_ms;
     auto manager = must(klog::Manager::open(dir, options));
     auto log = must(open_log(manager, "compression.type=lz4"));
     must(log.append("k", "v"));
     must(manager.tick(now_ms + 8 * day_ms));
     must(manager.retain(&log));
-    return must(log.info()).log_start_offset;
+    CHECK(must(log.info()).log_start_offset == 0);
 }
 
-void a_misspelt_key_is_refused(const path &dir) {
-    auto manager = must(klog::Manager::open(dir, {application}));
-    const auto log = open_log(manager, "cleanup.polcy=compact");
-    CHECK(log.status() == KLOG_ERR_UNKNOWN_CONFIG);
-    CHECK(std::string(log.error().what()).find("cleanup.policy") != std::string::npos);
+/* The alarm ends a wait for a sync that never comes. */
+void an_append_is_synced_in_the_background(const path &dir) {
+    auto manager = must(klog::Manager::open(dir, {KLOG_OPEN_CREATE_DIRS}));
+    auto log = must(open_log(manager, ""));
+    must(log.append("k", "v"));
+    while (must(log.info()).recovery_point < 1) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+}
+
+void a_misspelt_key_is_refused() {
+    const auto loaded = must(klog::Config::topic()).load("cleanup.polcy=compact");
+    CHECK(loaded.status() == KLOG_ERR_UNKNOWN_CONFIG);
+    CHECK(std::string(loaded.error().what()).find("cleanup.policy") != std::string::npos);
 }
 
 bool has_threads() { return std::distance(std::filesystem::directory_iterator("/proc/self/task"), {}) > 1; }
@@ -77,15 +83,13 @@ int main(int argc, char **argv) try {
     alarm(120);
     const path dir = argv[1];
     retention_bytes_holds_without_ticks(dir / "bytes");
-    CHECK(start_offset_after_eight_days(dir / "codec", application) == 0);
-    CHECK(start_offset_after_eight_days(dir / "kafka", KLOG_OPEN_CREATE_DIRS) == 1);
-    a_misspelt_key_is_refused(dir / "misspelt");
+    a_codec_deletes_nothing(dir / "codec");
+    an_append_is_synced_in_the_background(dir / "synced");
+    a_misspelt_key_is_refused();
 
-    auto by_key = must(klog::Config::broker());
-    must(by_key.set("klog.defaults", "application"));
-    threads_run_unless_declined(dir / "flag", {application});
-    threads_run_unless_declined(dir / "key", {KLOG_OPEN_CREATE_DIRS, &by_key});
-    threads_run_unless_declined(dir / "quiet", {application | KLOG_OPEN_QUIET});
+    threads_run_unless_declined(dir / "default", {KLOG_OPEN_CREATE_DIRS});
+    threads_run_unless_declined(dir / "obsolete-flag", {KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_APPLICATION});
+    threads_run_unless_declined(dir / "quiet", {KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_QUIET});
     return 0;
 } catch (const std::exception &error) {
     std::fprintf(stderr, "%s\n", error.what());

@@ -1,6 +1,7 @@
-/* The threads and the warnings of klog.defaults=application. Each case runs in a child process. Usage: application DIR */
+/* The threads, warnings, syncs and retention of the default options. Each case of the table runs in a child process. Usage: defaults DIR */
 #include <dirent.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -34,23 +35,19 @@ typedef struct {
     int warnings;
 } test_case;
 
-#define KEY "klog.defaults=application"
-
 static const test_case cases[] = {
-    {"", 0, READABLE, 0, 0},
+    {"", 0, READABLE, 1, 1},
     {"", KLOG_OPEN_APPLICATION, READABLE, 1, 1},
-    {KEY, 0, READABLE, 1, 1},
-    {"klog.defaults=kafka", KLOG_OPEN_APPLICATION, READABLE, 0, 0},
-    {"", KLOG_OPEN_APPLICATION | KLOG_OPEN_QUIET, READABLE, 1, 0},
-    {KEY, KLOG_OPEN_QUIET, READABLE, 1, 0},
-    {"", KLOG_OPEN_APPLICATION | KLOG_OPEN_NO_BACKGROUND, READABLE, 0, 1},
-    {KEY, KLOG_OPEN_NO_BACKGROUND, READABLE, 0, 1},
-    {"", KLOG_OPEN_APPLICATION | KLOG_OPEN_MANUAL_CLOCK, READABLE, 0, 1},
-    {"", KLOG_OPEN_APPLICATION | KLOG_OPEN_READ_ONLY, READABLE, 0, 0},
-    {"", KLOG_OPEN_APPLICATION | KLOG_OPEN_CONSUMER, READABLE, 0, 0},
-    {"", KLOG_OPEN_APPLICATION, BROKEN, 1, 0},
-    {"", KLOG_OPEN_APPLICATION, FULL, 1, 0},
-    {"", KLOG_OPEN_APPLICATION, CLOSED, 1, 0},
+    {"klog.defaults=application", 0, READABLE, 1, 1},
+    {"klog.defaults=kafka", 0, READABLE, 1, 1},
+    {"", KLOG_OPEN_QUIET, READABLE, 1, 0},
+    {"", KLOG_OPEN_NO_BACKGROUND, READABLE, 0, 1},
+    {"", KLOG_OPEN_MANUAL_CLOCK, READABLE, 0, 1},
+    {"", KLOG_OPEN_READ_ONLY, READABLE, 0, 0},
+    {"", KLOG_OPEN_CONSUMER, READABLE, 0, 0},
+    {"", 0, BROKEN, 1, 0},
+    {"", 0, FULL, 1, 0},
+    {"", 0, CLOSED, 1, 0},
 };
 
 static klog_manager_options options_of(const char *const *dir, uint32_t flags) {
@@ -145,13 +142,58 @@ static void run(const test_case *test, const char *dir) {
     if (test->has_threads) {
         CHECK(count_threads() > 1);
     } else {
-        /* Under either default, a reader has a thread that releases deleted files. */
+        /* A reader has a thread that releases deleted files. */
         await_at_most(test->flags & (KLOG_OPEN_READ_ONLY | KLOG_OPEN_CONSUMER) ? 2 : 1);
     }
     MUST(klog_manager_close(manager, 0, -1, &err));
+    if (test->has_threads) {
+        await_at_most(1);
+    }
     if (test->pipe == READABLE) {
         expect_warnings(printed, test->warnings);
     }
+}
+
+static klog_log append_to_new_log(klog_manager manager, const char *topic, const char *properties) {
+    klog_log_options create = KLOG_INIT(klog_log_options);
+    klog_log log;
+    create.flags = KLOG_LOG_CREATE;
+    MUST(klog_config_create(KLOG_CONFIG_TOPIC, &create.config, &err));
+    MUST(klog_config_load(create.config, properties, KLOG_NTS, &err));
+    MUST(klog_log_open(manager, topic, KLOG_NTS, 0, &create, &log, &err));
+    klog_config_close(create.config);
+    MUST(klog_append_one(log, "k", 1, "v", 1, KLOG_TIMESTAMP_NOW, NULL, &err));
+    return log;
+}
+
+static void an_append_is_synced_in_the_background(const char *dir) {
+    klog_manager_options options = options_of(&dir, KLOG_OPEN_CREATE_DIRS);
+    klog_log_info info = KLOG_INIT(klog_log_info);
+    klog_manager manager;
+    MUST(klog_manager_open(&options, &manager, &err));
+    const klog_log log = append_to_new_log(manager, "synced", "");
+    for (int round = 0; round < 2000 && info.recovery_point < 1; round++) {
+        poll(NULL, 0, 10);
+        MUST(klog_log_get_info(log, &info, &err));
+    }
+    CHECK(info.recovery_point == 1);
+    klog_log_close(log);
+    MUST(klog_manager_close(manager, 0, -1, &err));
+}
+
+static void a_codec_deletes_nothing(const char *dir) {
+    klog_manager_options options = options_of(&dir, KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_MANUAL_CLOCK);
+    klog_log_info info = KLOG_INIT(klog_log_info);
+    klog_manager manager;
+    options.now_ms = INT64_C(1700000000000);
+    MUST(klog_manager_open(&options, &manager, &err));
+    const klog_log log = append_to_new_log(manager, "codec", "compression.type=lz4");
+    MUST(klog_tick(manager, options.now_ms + 8 * INT64_C(86400000), 0, NULL, &err));
+    MUST(klog_retain(manager, log, 0, NULL, &err));
+    MUST(klog_log_get_info(log, &info, &err));
+    CHECK(info.log_start_offset == 0 && info.log_end_offset == 1);
+    klog_log_close(log);
+    MUST(klog_manager_close(manager, 0, -1, &err));
 }
 
 int main(int argc, char **argv) {
@@ -173,9 +215,14 @@ int main(int argc, char **argv) {
     }
 
     const char *dir = argv[1];
-    klog_manager_options both = options_of(&dir, KLOG_OPEN_APPLICATION | KLOG_OPEN_NO_BACKGROUND);
+    klog_manager_options both = options_of(&dir, KLOG_OPEN_NO_BACKGROUND);
     klog_manager manager;
     both.background_threads = 1;
     CHECK(klog_manager_open(&both, &manager, &err) == KLOG_ERR_INVALID_ARGUMENT);
+
+    char fresh[4096];
+    snprintf(fresh, sizeof fresh, "%s/defaults", argv[1]);
+    an_append_is_synced_in_the_background(fresh);
+    a_codec_deletes_nothing(fresh);
     return 0;
 }
