@@ -72,7 +72,6 @@ static inline klog_manager open_manager_with(const char *root, const char *name,
     options.dirs = &dir;
     options.dir_count = 1;
     options.flags = KLOG_OPEN_CREATE_DIRS;
-    options.background_threads = 1;
     OK(klog_config_create(KLOG_CONFIG_BROKER, &options.config, &err));
     OK(klog_config_load(options.config, properties, KLOG_NTS, &err));
     OK(klog_manager_open(&options, &manager, &err));

@@ -1,5 +1,5 @@
 /*
- * The cost of klog.defaults=application: appends beside the same limit under Kafka's defaults, and the cleaner's writes.
+ * The cost of keeping to a limit: appends beside the same limit with klog.defaults=kafka, and the cleaner's writes.
  *
  * Usage: limits DIR [ROUNDS]. A round writes about 12 GB. The cleaner's writes are read from /proc, so this needs Linux.
  */
@@ -11,7 +11,6 @@
 enum { BATCH = 100, VALUE_BYTES = 100, SHORT_KEY_BYTES = 14 };
 
 #define MB 1000000LL
-#define APPLICATION "klog.defaults=application\n"
 
 static const char *root;
 static char keys[BATCH][SHORT_KEY_BYTES + 1];
@@ -43,7 +42,7 @@ typedef struct {
 
 static cost cost_of_appends(const char *defaults, long long limit, int batch, long long bytes) {
     char properties[200];
-    snprintf(properties, sizeof properties, "%stopic.t.retention.ms=-1\ntopic.t.retention.bytes=%lld", defaults, limit);
+    snprintf(properties, sizeof properties, "%stopic.t.retention.bytes=%lld", defaults, limit);
     settle();
     klog_manager manager = open_manager_with(root, "data", properties);
     klog_log log = create_log(manager, "t", 0);
@@ -60,12 +59,12 @@ static cost cost_of_appends(const char *defaults, long long limit, int batch, lo
 
 static void compare(const char *name, double target, long long limit, int batch, long long bytes) {
     char row[64];
-    cost kafka = cost_of_appends("", limit, batch, bytes);
-    cost application = cost_of_appends(APPLICATION, limit, batch, bytes);
+    cost kafka = cost_of_appends("klog.defaults=kafka\n", limit, batch, bytes);
+    cost own = cost_of_appends("", limit, batch, bytes);
     snprintf(row, sizeof row, "%s, batches of %d", name, batch);
-    add_round(row, 0, application.appended, kafka.appended);
+    add_round(row, 0, own.appended, kafka.appended);
     snprintf(row, sizeof row, "%s, batches of %d, with the close", name, batch);
-    add_round(row, target, application.closed, kafka.closed);
+    add_round(row, target, own.closed, kafka.closed);
 }
 
 static long long written_by_process(void) {
@@ -87,7 +86,7 @@ static void print_cleaner_writes(long long live_bytes) {
     klog_manager_options options = KLOG_INIT(klog_manager_options);
     options.dirs = &root;
     options.dir_count = 1;
-    options.flags = KLOG_OPEN_APPLICATION | KLOG_OPEN_NO_BACKGROUND;
+    options.flags = KLOG_OPEN_NO_BACKGROUND;
     settle();
     OK(klog_config_create(KLOG_CONFIG_BROKER, &options.config, &err));
     OK(klog_config_load(options.config, "topic.t.cleanup.policy=compact", KLOG_NTS, &err));

@@ -91,7 +91,8 @@ static void open_manager(void) {
     }
     options.dirs = &dir;
     options.dir_count = 1;
-    options.flags = KLOG_OPEN_CREATE_DIRS;
+    /* A thread would add instructions that depend on the time. */
+    options.flags = KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_NO_BACKGROUND;
     options.config = config;
     must(klog_manager_open(&options, &manager, &err));
     must(klog_config_close(config));

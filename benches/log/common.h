@@ -22,14 +22,15 @@ static inline void require(int holds, const char *what, const char *problem) {
 
 #define OK(call) require((call) == KLOG_OK, #call, err.message)
 
-/* The manager has no background thread, so the costs of the process are those of its calls. */
+/* The manager has Kafka's defaults, and no background thread, so the costs of the process are those of its calls. */
 static inline klog_manager open_manager(const char *dir, const char *properties) {
     klog_manager manager;
     klog_manager_options options = KLOG_INIT(klog_manager_options);
     options.dirs = &dir;
     options.dir_count = 1;
-    options.flags = KLOG_OPEN_CREATE_DIRS;
+    options.flags = KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_NO_BACKGROUND;
     OK(klog_config_create(KLOG_CONFIG_BROKER, &options.config, &err));
+    OK(klog_config_load(options.config, "klog.defaults=kafka", KLOG_NTS, &err));
     OK(klog_config_load(options.config, properties, KLOG_NTS, &err));
     OK(klog_manager_open(&options, &manager, &err));
     klog_config_close(options.config);

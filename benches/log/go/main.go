@@ -160,7 +160,8 @@ func main() {
 	}
 	dir = os.Args[1]
 	records := must(strconv.Atoi(os.Args[2]))
-	options := &klog.Options{CreateDirs: true, Config: klog.Config{"log.segment.delete.delay.ms": "0"}}
+	// As in the C program, and as in the other engines, nothing is synced in the background.
+	options := &klog.Options{CreateDirs: true, Config: klog.Config{"klog.defaults": "kafka", "log.segment.delete.delay.ms": "0"}}
 	manager = must(klog.Open(ctx, []string{filepath.Join(dir, "klog")}, options))
 	for range rounds {
 		compareCalls(records, 1, 100, 20000)

@@ -1,4 +1,5 @@
 import io.klog.Cursor;
+import io.klog.KlogConfig;
 import io.klog.KlogManager;
 import io.klog.KlogManagerOptions;
 import io.klog.ReadOptions;
@@ -56,7 +57,8 @@ public final class Calls {
     public static void main(String[] args) throws Exception {
         dir = Path.of(args[0]);
         int records = Integer.parseInt(args[1]);
-        klogManager = KlogManager.open(new KlogManagerOptions(dir.resolve("klog")).createDirs(true));
+        KlogConfig likeKafka = KlogConfig.broker().set("klog.defaults", "kafka");
+        klogManager = KlogManager.open(new KlogManagerOptions(dir.resolve("klog")).createDirs(true).background(false).config(likeKafka));
         kafkaManager = KafkaEngine.open(dir.resolve("kafka").toString(), List.of());
         for (int round = 0; round < WARM_UP_ROUNDS + ROUNDS; round++) {
             isWarm = round >= WARM_UP_ROUNDS;
