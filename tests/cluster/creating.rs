@@ -1,6 +1,9 @@
 //! The configuration of the topics that `klog push --create` creates.
 
+use klog::io::{Clock, SystemClock};
+
 use crate::site::Site;
+use crate::support::engine::{append, log, rec};
 
 #[test]
 fn the_limits_of_a_local_buffer_stay_local() {
@@ -49,4 +52,19 @@ fn a_restore_keeps_the_retention_and_the_timestamps() {
     site.assert_committed("unstamped-0", "a");
     site.run("pull e unstamped -b");
     assert_eq!(site.run("cat e unstamped"), site.run("cat d stamped"));
+}
+
+#[test]
+fn a_log_without_an_age_limit_keeps_its_old_records_in_the_cluster() {
+    const DAY: i64 = 86_400_000;
+    let site = Site::new();
+    let home = site.home("d");
+    home.clock.set(SystemClock.now());
+    let manager = home.open();
+    let old = rec(SystemClock.now().0 - 30 * DAY, "k", "old");
+    append(&log(&manager, "ageless-0"), &[old]);
+    manager.close().unwrap();
+    site.expect_no_warning("push d -b --create");
+    assert_eq!(site.overrides("ageless"), "retention.ms=-1");
+    site.assert_committed("ageless-0", "old");
 }

@@ -3,6 +3,7 @@
 use std::fs;
 
 use klog::WriteDurability;
+use klog::manager::CreateOptions;
 use klog::types::Offset;
 
 use crate::harness::wait_until;
@@ -284,4 +285,39 @@ fn following_picks_up_partitions_until_a_second_pusher_fences_it() {
         site.assert_committed(&first, "a b d");
         site.assert_committed(&second, "c");
     }
+}
+
+#[test]
+fn a_replica_is_pushed_up_to_its_high_watermark() {
+    let site = Site::new();
+    site.append("d", "replica-0", "a b c d");
+    let owner = site.home("d").open();
+    let options = CreateOptions {
+        is_watermark_manual: true,
+        ..CreateOptions::default()
+    };
+    let partition = klog::TopicPartition::new("replica", 0);
+    let replica = owner.get_or_create_log(&partition, &options).unwrap();
+    let commit = |offset| {
+        replica.set_high_watermark(Offset(offset)).unwrap();
+        owner.checkpoint().unwrap();
+    };
+    commit(2);
+    site.expect(
+        "push d -b --create",
+        0,
+        "replica-0: the replica's high watermark holds back the records from offset 2",
+    );
+    site.assert_committed("replica-0", "a b");
+
+    let mut follower = site.spawn("push d -b --follow");
+    commit(3);
+    site.wait_for(&mut follower, "push d -b --status", "replica-0 next=3 ");
+    drop(follower);
+    site.assert_committed("replica-0", "a b c");
+
+    owner.close().unwrap();
+    site.run("config d replica --release-high-watermark");
+    site.expect_no_warning("push d -b");
+    site.assert_committed("replica-0", "a b c d");
 }

@@ -182,7 +182,9 @@ fn batches_follow_a_lowered_limit_and_the_codec_of_a_large_record_is_named() {
     let mut follower = site.spawn("push d -b --create --follow");
     site.wait_for(&mut follower, "push d -b --status", " next=1 ");
     site.kafka("alter TOPIC shrunk max.message.bytes 5000");
-    crate::harness::wait_until(|| site.overrides("shrunk") == "max.message.bytes=5000");
+    crate::harness::wait_until(|| {
+        site.overrides("shrunk") == "max.message.bytes=5000 retention.ms=-1"
+    });
     let values: Vec<_> = (0..40).map(|seed| noise(seed, 1000)).collect();
     follower.signal("STOP");
     site.append("d", "shrunk-0", &values.join(" "));

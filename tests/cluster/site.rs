@@ -122,7 +122,7 @@ impl Site {
 
     pub(crate) fn home(&self, dir: &str) -> Home {
         std::fs::create_dir_all(self.path(dir)).unwrap();
-        Home::at(&self.path(dir))
+        Home::at(&self.path(dir)).with_klog_defaults()
     }
 
     /// Appends a batch for each word of `values`.

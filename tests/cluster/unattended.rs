@@ -32,6 +32,7 @@ fn run_application(dir: &Path) {
         std::process::exit(0);
     });
     let home = Home::at(dir)
+        .with_klog_defaults()
         .set_broker("klog.dir.max.bytes", LIMIT)
         .set_broker("klog.on.full", "refuse")
         .set_for("device", "klog.retention.groups", "uplink");
