@@ -11,8 +11,8 @@ pub(crate) const FILE: &str = "klog.limit";
 const HEAD: &str =
     "# Written by klog. Change it with `klog config --max-bytes`.\nversion=1\nmax.bytes=";
 
-/// The values that `klog.dir.max.bytes` takes.
-const BYTES: RangeInclusive<u64> = 1 << 20..=i64::MAX.unsigned_abs();
+/// The values that `klog.dir.max.bytes` can have. The smallest usable one depends on the block size, so the open checks that.
+const BYTES: RangeInclusive<u64> = 1..=i64::MAX.unsigned_abs();
 
 /// Encodes the file.
 pub(crate) fn write(max_bytes: u64) -> Vec<u8> {
