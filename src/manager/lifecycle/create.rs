@@ -191,8 +191,14 @@ impl Lifecycle {
                 log.defer_properties(file);
                 Ok(log)
             };
-            self.topics
-                .create_partition(partition, topic_id, is_replica, overrides, create)
+            let log = self
+                .topics
+                .create_partition(partition, topic_id, is_replica, overrides, create)?;
+            // Power loss could keep unflushed records without the replica's mark, and the next open would take them for committed.
+            if is_replica && !log.config().rules.follows_kafka {
+                log.flush()?;
+            }
+            Ok(log)
         };
         self.create_at(dir, &path, partition, topic_id, open)
             .inspect_err(|_| self.topics.forget_partition(partition))
