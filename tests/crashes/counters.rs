@@ -21,6 +21,7 @@ const COUNTERS: [&str; 3] = ["a", "b", "c"];
 
 fn home_at(dir: &Path) -> Home {
     Home::at(dir)
+        .with_klog_defaults()
         .set("cleanup.policy", "compact")
         .set("internal.segment.bytes", 20_000)
 }

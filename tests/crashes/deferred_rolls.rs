@@ -302,21 +302,25 @@ fn compaction_keeps_a_flushed_value_until_its_successor_is_durable() {
     }
 }
 
+/// With retention at rolls, the segment that has rolled last need not be durable yet, like the active one.
 #[test]
 fn retention_deletes_flushed_segments_only_for_durable_ones() {
-    let disk = SimFs::new();
-    let (manager, log) = open(&disk, "retention.bytes=420");
-    append(&log, "abc");
-    log.flush().unwrap();
-    append(&log, "defghij");
-    cut_during(
-        &disk,
-        || {
-            manager.retain(&log, Pass::Apply).unwrap();
-        },
-        |left| left.starts_with("abc") || left.starts_with("defghi"),
-    );
-    assert_eq!(keys(&log), "defghij");
+    for (on_roll, durable) in [(false, "defghi"), (true, "def")] {
+        let disk = SimFs::new();
+        let keys_of_log = format!("retention.bytes=420 klog.retention.on.roll={on_roll}");
+        let (manager, log) = open(&disk, &keys_of_log);
+        append(&log, "abc");
+        log.flush().unwrap();
+        cut_during(
+            &disk,
+            || {
+                append(&log, "defghij");
+                manager.retain(&log, Pass::Apply).unwrap();
+            },
+            |left| left.starts_with("abc") || left.starts_with(durable),
+        );
+        assert_eq!(keys(&log), "defghij");
+    }
 }
 
 #[test]

@@ -57,6 +57,8 @@ fn mount(dir: &Path) {
 fn open(dirs: &[PathBuf], maps: bool) -> Result<Manager, Error> {
     let mut set = ConfigSet::broker();
     set.set("klog.append.mmap", &maps.to_string()).unwrap();
+    // Otherwise the log keeps to its limit, and never fills the disk.
+    set.set("klog.retention.on.roll", "false").unwrap();
     set.set("log.index.interval.bytes", "0").unwrap();
     set.set("log.segment.delete.delay.ms", "0").unwrap();
     set.set_topic("t", "internal.segment.bytes", "60000")

@@ -47,6 +47,7 @@ fn ignore_the_signal() {
 
 fn home_at(dir: &Path) -> Home {
     Home::at(dir)
+        .with_klog_defaults()
         .set("index.interval.bytes", 100)
         .set_for("asked", "preallocate", true)
         .set_for("asked", "internal.segment.bytes", 1_000_000)

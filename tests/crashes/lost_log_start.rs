@@ -14,7 +14,7 @@ use crate::support::producing::step;
 /// A closed log with the offsets 3..7. Offset 0 is a deleted plain record, and 1..3 a deleted open transaction. The truncation
 /// has rebuilt the producer state from the log start offset.
 fn log_with_deleted_transaction() -> Home {
-    let home = Home::new();
+    let home = Home::new().with_klog_defaults();
     let manager = home.open();
     let log = t0(&manager);
     for text in ["P 1", "T 1/0 0+2", "P 1", "P 1", "P 1", "P 1"] {
@@ -78,7 +78,7 @@ fn the_owner_finds_the_open_transaction() {
 
 #[test]
 fn producers_and_transactions_of_deleted_segments_are_kept() {
-    let (home, copy) = (Home::new(), Home::new());
+    let (home, copy) = (Home::new().with_klog_defaults(), Home::new());
     let manager = home.open();
     let log = t0(&manager);
     for text in ["I 7/0 0+1", "T 8/0 0+1", "T 9/0 0+1"] {
@@ -119,7 +119,11 @@ fn a_read_only_manager_finds_the_open_transaction() {
 
 #[test]
 fn a_backup_has_the_open_transaction() {
-    let (home, first, updated) = (log_with_deleted_transaction(), Home::new(), Home::new());
+    let (home, first, updated) = (
+        log_with_deleted_transaction(),
+        Home::new().with_klog_defaults(),
+        Home::new(),
+    );
     back_up(&home, &updated);
     corrupt_checkpoint(&home);
     for copy in [first, updated] {

@@ -15,6 +15,7 @@ mod cleaner_cuts;
 mod counters;
 mod crashed_cuts;
 mod crashed_loads;
+mod defaults;
 mod deferred_rolls;
 mod faults;
 mod full_disk;

@@ -61,7 +61,22 @@ fn derived_state(log: &Log) -> String {
         .map(Result::unwrap)
         .collect();
     let end = (log.end_offset(), log.last_stable_offset());
+    // A snapshot has the time of a producer's last append instead of its batch's timestamp, which is all that a scan finds.
     let producers = log.producers();
+    let producers = producers.iter().map(|(id, p)| {
+        let batches = p
+            .batches
+            .iter()
+            .map(|b| (b.last_sequence, b.last_offset, b.offset_delta));
+        (
+            id,
+            p.epoch,
+            p.coordinator_epoch,
+            p.txn_first_offset,
+            batches.collect::<Vec<_>>(),
+        )
+    });
+    let producers: Vec<_> = producers.collect();
     format!("{end:?} {producers:?} {:?} {by_time:?}", aborted(log))
 }
 

@@ -48,6 +48,7 @@ const LOGS: [&str; 4] = [KEPT, SIZED, CUT, AGAIN];
 
 fn home_at(dir: &Path) -> Home {
     Home::at(dir)
+        .with_klog_defaults()
         .set_broker("log.roll.jitter.ms", 0)
         .set_for("kept", "internal.segment.bytes", 6000)
         .set_for("kept", "retention.ms", -1)

@@ -21,6 +21,8 @@ use klog::manager::{CreateOptions, Manager, ManagerOptions, Pass, Task};
 use klog::types::{Offset, TimestampMs, TopicPartition};
 use klog::{Error, ErrorKind, EventKind, EventOptions, EventStream};
 
+use crate::crash::MANIFEST;
+
 const NOW: i64 = 1_767_000_000_000;
 const DIRS: [&str; 2] = ["/disk-a", "/disk-b"];
 
@@ -223,6 +225,8 @@ impl World {
         set.set_topic("t", "retention.bytes", "200").unwrap();
         set.set_topic("t", "file.delete.delay.ms", "0").unwrap();
         set.set("log.segment.delete.delay.ms", "0").unwrap();
+        // The model lets only `Retain` delete records. The simulation has retention at rolls.
+        set.set("klog.retention.on.roll", "false").unwrap();
         Self {
             disk,
             config: Arc::new(set.resolve().unwrap()),
@@ -581,6 +585,12 @@ fn every_operation_of_the_script_fails_once() {
             let is_postponed = errno == libc::ENOSPC
                 && name.starts_with("klog.writers")
                 && matches!(calls[n], Truncate(..) | TruncateFully(_));
+            // A segment that could not be added to the manifest is added later, and removing one needs no space.
+            let adds = matches!(calls[n], Open | Close | Checkpoint | Move(..) | Run(_));
+            let is_minor = is_minor
+                || name.starts_with(MANIFEST)
+                    && op.kind != OpKind::Sync
+                    && (adds || errno == libc::ENOSPC);
             assert!(
                 has_surfaced || works_when_full || is_postponed || is_minor || !op.kind.is_change(),
                 "{at}: it did not surface"

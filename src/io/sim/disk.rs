@@ -239,6 +239,10 @@ impl Disk {
         }
     }
 
+    pub(super) fn set_time(&mut self, now_ms: i64) {
+        self.ticks = now_ms;
+    }
+
     fn tick(&mut self) -> TimestampMs {
         self.ticks += 1;
         TimestampMs(self.ticks)

@@ -208,6 +208,11 @@ impl SimFs {
         self.shared.lock().disk.sync_all();
     }
 
+    /// Sets the time that files get, in milliseconds. It starts at 0, and each change advances it by one.
+    pub fn set_time(&self, now_ms: i64) {
+        self.shared.lock().disk.set_time(now_ms);
+    }
+
     /// From now on the state of the disk before each change is kept; [`Self::take_moments`] gives them.
     pub fn record_moments(&self) {
         self.shared.lock().snapshots = Some(Vec::new());

@@ -67,9 +67,7 @@ fn run_with(
     let (mut surfaced, mut absorbed) = (false, false);
     let mut world = World::new(config);
     world.disk.inject(fault);
-    if errno != libc::EIO {
-        world.disk.start_trace();
-    }
+    world.disk.start_trace();
     count(&counts.runs);
     for (i, step) in steps.iter().enumerate() {
         let was_open = world.manager.is_some();
@@ -97,6 +95,11 @@ fn run_with(
                 && matches!(step, Step::Change(_, change) if change.is_cut())
                 && (op.path.to_string_lossy().contains("klog.writers")
                     || matches!(op.kind, OpKind::SyncDir | OpKind::Open | OpKind::Read))
+                && (ops_before..trace.len()).contains(&failing);
+            // A segment that could not be added to the manifest is added later. No sync is part of that.
+            absorbed |= op.path.to_string_lossy().contains(crate::crash::MANIFEST)
+                && op.kind != OpKind::Sync
+                && !matches!(step, Step::Change(..))
                 && (ops_before..trace.len()).contains(&failing);
             continue;
         };

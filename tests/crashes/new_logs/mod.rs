@@ -39,7 +39,12 @@ fn open(disk: &SimFs) -> Manager {
 }
 
 fn open_with(disk: &SimFs, high_watermarks: HighWatermarks) -> Manager {
-    crash::open_with(disk, &clock(), &config(&[]), high_watermarks).unwrap()
+    // Only with Kafka's defaults can power loss take a new replica. Otherwise its creation is synced.
+    let keys: &[_] = match high_watermarks {
+        HighWatermarks::FromCheckpoint => &[("klog.defaults", "kafka")],
+        HighWatermarks::FollowEnd => &[],
+    };
+    crash::open_with(disk, &clock(), &config(keys), high_watermarks).unwrap()
 }
 
 fn make(manager: &Manager, topic: &str) -> Arc<Log> {

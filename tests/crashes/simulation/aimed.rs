@@ -77,25 +77,66 @@ pub(super) fn generate(seed: u64) -> Script {
     generate_from(Aim::new(seed), seed)
 }
 
-/// The same with `klog.defaults=application`, under which the operations also maintain a manifest and run retention.
-pub(super) fn generate_for_application(seed: u64) -> Script {
-    let mut aim = Aim::stating(seed, Defaults::Application);
+/// The same after a restart, whose close has listed the segments in the manifest. Most topics state no `retention.ms`.
+pub(super) fn generate_with_manifest(seed: u64) -> Script {
+    let mut aim = Aim::stating(seed, Defaults::Unstated);
     aim.fill();
-    // The close lists the segments in the manifest.
-    let next = *aim
-        .generator
-        .random
-        .pick(&[Defaults::Application, Defaults::Unstated]);
-    aim.run(&[Op::Switch(next, false)]);
+    aim.run(&[Op::Restart]);
     generate_from(aim, seed)
 }
 
-/// A script with a fault inside the start that switches to `application` or undoes that. Its records then become 8 days old.
+/// The same with `klog.defaults=kafka`. Half of the scripts begin without it, and so have a manifest.
+pub(super) fn generate_for_kafka(seed: u64) -> Script {
+    let first = [Defaults::Kafka, Defaults::Unstated][usize::from(seed.is_multiple_of(2))];
+    let mut aim = Aim::stating(FIRST_SEED + seed, first);
+    aim.fill();
+    aim.run(&[Op::Switch(Defaults::Kafka, false)]);
+    generate_from(aim, seed)
+}
+
+/// A script with a fault inside a compaction that removes a tombstone which two groups have not read.
+pub(super) fn generate_for_tombstones(seed: u64) -> Script {
+    let mut aim = Aim::stating(2 * FIRST_SEED + seed, Defaults::Unstated);
+    let record = |size| Records {
+        count: 2,
+        key: 0,
+        size,
+        age_ms: 0,
+    };
+    let (flag, most) = (aim.generator.flag(), 1 + aim.generator.random.below(2));
+    aim.run(&[
+        Op::Configure(0, "klog.retention.groups", ""),
+        Op::Configure(0, "cleanup.policy", "compact"),
+        Op::Append(0, record(10), Via::Builder, false),
+        Op::Consume(0, 0, most, flag),
+        Op::Consumer(0, 1, Act::PollAndCommit(most, !flag)),
+        Op::Append(0, record(0), Via::Builder, false),
+        Op::Compact(0, true),
+        Op::Wait(1500),
+        Op::Append(
+            0,
+            Records {
+                count: 1,
+                ..record(10)
+            },
+            Via::Builder,
+            false,
+        ),
+        Op::Compact(0, true),
+    ]);
+    aim.inside(&[], FAULTS[usize::try_from(seed).unwrap() % FAULTS.len()]);
+    aim.run(&[Op::Free, Op::Descriptors(true), Op::Compact(0, true)]);
+    aim.run(&[Op::Consumer(0, 1, Act::Poll(most))]);
+    aim.history(4);
+    aim.script
+}
+
+/// A script with a fault inside a start that changes `klog.defaults`. Its records then become 8 days old.
 pub(super) fn generate_switch(seed: u64) -> Script {
     let (from, to) = if seed.is_multiple_of(2) {
-        (Defaults::Unstated, Defaults::Application)
+        (Defaults::Kafka, Defaults::Unstated)
     } else {
-        (Defaults::Application, Defaults::Kafka)
+        (Defaults::Unstated, Defaults::Kafka)
     };
     let mut aim = Aim::stating(seed, from);
     for log in 0..aim.generator.logs {
@@ -113,7 +154,8 @@ pub(super) fn generate_switch(seed: u64) -> Script {
     if aim.generator.flag() {
         aim.run(&[Op::Switch(to, true)]);
     }
-    aim.run(&[crash, Op::Switch(Defaults::Unstated, false)]);
+    let last = aim.generator.defaults();
+    aim.run(&[crash, Op::Switch(last, false)]);
     aim.run(&[EIGHT_DAYS, Op::Tick, Op::Retain(0)]);
     aim.script
 }

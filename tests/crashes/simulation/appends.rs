@@ -120,9 +120,6 @@ impl World {
         let topic = topic_of(log);
         let is_first = (0..self.logs.len()).all(|i| topic_of(i) != topic || self.logs[i].is_none());
         let overrides = is_first.then(|| self.overrides(topic));
-        if is_first {
-            self.choices.begin_topic(topic);
-        }
         let dir = if self.has(Mode::OneDir) { 0 } else { log % 2 };
         let options = CreateOptions {
             dir: Some(VOLUMES[dir].into()),
@@ -304,11 +301,13 @@ impl World {
         let entries = &self.place(entries.to_vec(), base);
         match outcome {
             Outcome::Done(done) => {
-                if self.has_derived_rolls(log) && active_base() != earlier_base {
+                if self.has_derived_rolls() && active_base() != earlier_base {
                     self.reach(Milestone::DerivedRoll);
                 }
+                let now = self.now();
                 let model = self.model(log);
                 model.append(entries);
+                model.appended_at.insert(model.end, now);
                 if (done.first_offset.0, done.last_offset.0 + 1) != (base, model.end) {
                     return Rule::StoredOnce
                         .broken(format!("at offset {base} it returns {done:?}"));

@@ -19,7 +19,7 @@ use super::reads::{check_position, scan};
 use super::restarts::KEEPS_PRODUCERS;
 use super::rules::{Checked, Rule};
 use super::script::{GROUPS, Op};
-use super::world::{Outcome, TOPICS, World, partition, topic_of};
+use super::world::{Outcome, TOPICS, World, partition};
 
 const INCOMPLETE: &str = "klog.incomplete";
 
@@ -353,6 +353,8 @@ impl World {
         let mut options = self.options(Arc::new(disk), &VOLUMES[BACKUP..], Access::Own);
         let mut config = klog::ConfigSet::broker();
         config.set(KEEPS_PRODUCERS.0, KEEPS_PRODUCERS.1).unwrap();
+        // The backup has the limit of its source, which is too small for the blocks of this disk.
+        config.set("klog.dir.max.bytes", "-1").unwrap();
         options.config = Arc::new(config.resolve().unwrap());
         let manager = Manager::open(options)
             .or_else(|e| Rule::Backup.broken(format!("it does not open: {e:?}")))?;
@@ -555,7 +557,7 @@ impl World {
             &VOLUMES[..BACKUP],
             Access::Own,
         );
-        options.config = self.broker_config_with(None);
+        options.config = self.broker_config_with(Some(-1));
         let crashed = Manager::open(options);
         match crashed.as_ref().map(|manager| manager.log(&partition(log))) {
             Ok(Ok(source)) if stores_a_retry(&source, model) => Ok(()),
@@ -571,6 +573,7 @@ impl World {
             .and_then(|log| self.logs[log].as_ref())
             .map_or(0, |model| model.dir);
         if only.is_none() {
+            self.stored_limit = None;
             for volume in &VOLUMES[..2] {
                 clear(&self.machine.disk, Path::new(volume));
             }
@@ -609,7 +612,6 @@ impl World {
         }
         for log in (0..self.logs.len()).filter(|&log| only.is_none_or(|only| only == log)) {
             self.forget(log);
-            self.choices.go_back(topic_of(log));
             self.logs[log] = self.backups.logs[log].clone().map(|model| LogModel {
                 durable_below: Some(model.end),
                 commits: Default::default(),

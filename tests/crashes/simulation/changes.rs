@@ -50,6 +50,9 @@ impl World {
             },
             |world, e| world.explains_upkeep(None, e),
         )?;
+        if op == Op::Tick {
+            self.note_background_sync();
+        }
         if earlier_bytes > 8 << 20 && size(self) < earlier_bytes / 2 {
             self.reach(Milestone::LargeTable);
         }
@@ -155,7 +158,6 @@ impl World {
         model.lower_commits(0);
         model.producers.clear();
         (model.lowest_start, model.awaits_config) = (0, true);
-        self.choices.go_back(topic_of(log));
         let mut loss = self.start()?;
         self.running.waiting = faults;
         while self.has_future(log) {

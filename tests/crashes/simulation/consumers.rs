@@ -7,7 +7,7 @@ use klog::{Access, Cursor, Error, ErrorKind, Manager, Offset, OffsetReset};
 use super::appends::durability;
 use super::machine::{Process, VOLUMES};
 use super::model::Commit;
-use super::reads::{Scan, check_position, options_of};
+use super::reads::{Scan, check_position, resume};
 use super::rules::{Checked, Rule};
 use super::script::{Act, GROUPS, Op};
 use super::world::{Outcome, World, partition};
@@ -149,21 +149,18 @@ impl World {
         };
         (consumer.claimed[log], consumer.uncommitted[log]) = (true, None);
         let read = |manager: &Manager| {
-            let mut cursor = manager.resume(
-                &handle,
-                GROUPS[group],
-                OffsetReset::Earliest,
-                options_of(group),
-            )?;
-            Ok((Scan::take(&mut cursor, most)?, cursor))
+            let (mut cursor, removed) = resume(manager, &handle, group, OffsetReset::Earliest)?;
+            Ok((Scan::take(&mut cursor, most)?, cursor, removed))
         };
 
-        let Some((mut scan, cursor)) = self.consumer_call(group, read, |world, e| {
-            !is_exact(world) && world.explains_stale_read(log, removals, e)
+        let Some((mut scan, cursor, removed)) = self.consumer_call(group, read, |world, e| {
+            world.explains_missed_tombstone(e)
+                || !is_exact(world) && world.explains_stale_read(log, removals, e)
         })?
         else {
             return Ok(());
         };
+        self.check_missed_tombstone(log, scan.from, removed)?;
         self.check_sent(log, &scan.records)?;
         let model = self.logs[log]
             .as_ref()

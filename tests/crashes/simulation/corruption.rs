@@ -227,9 +227,6 @@ impl World {
             self.model(log).lower_commits(0);
             self.note_removal(log, -1);
         }
-        if suffix == "klog.properties" {
-            self.choices.forget(topic_of(log));
-        }
         let loss = self.start()?;
         if suffix == "klog.properties" {
             self.restate_config(topic_of(log))?;

@@ -22,19 +22,19 @@ features! {
     Tick, Overlap, SizeLimit, Table, Consumer, Writers, Erase, Prune, Promote, Switch,
 }
 
-/// What a run with `klog.defaults` has reached.
+/// What a run has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Milestone {
-    /// A start has stored `application` in an existing topic.
-    Switched,
-    /// A start has undone that, and suspended the 7 days.
-    Undone,
-    /// A start without the key has followed a stored `application`.
-    Followed,
-    /// A fault has ended a start between its first and its last write of a `klog.properties`.
-    HalfSwitched,
-    /// A start has reported that it could not store the switch.
-    NotStoredYet,
+    /// A start with `klog.defaults=kafka` has followed one without it.
+    ToKafka,
+    /// The other way round.
+    FromKafka,
+    /// A tick has made an append durable.
+    BackgroundSync,
+    /// A group was told of a removed tombstone.
+    MissedTombstone,
+    /// A start has relied on the stored `klog.dir.max.bytes`.
+    StoredLimit,
     /// Retention has kept a record that the 7 days would have deleted.
     Outlived,
     /// An append has rolled at a derived size or age.

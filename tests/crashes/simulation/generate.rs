@@ -218,12 +218,7 @@ impl Generator {
     }
 
     pub(super) fn defaults(&mut self) -> Defaults {
-        *self.random.pick(&[
-            Defaults::Application,
-            Defaults::Application,
-            Defaults::Kafka,
-            Defaults::Unstated,
-        ])
+        *self.random.pick(&[Defaults::Kafka, Defaults::Unstated])
     }
 
     fn percent(&mut self) -> i64 {

@@ -48,7 +48,9 @@ const AIMED_SEEDS: u64 = 1729;
 const CORRUPTION_SEEDS: u64 = 400;
 const LIMIT_SEEDS: u64 = 40;
 const DEFAULTS_SEEDS: u64 = 80;
-const APPLICATION_SEEDS: u64 = 266;
+const MANIFEST_SEEDS: u64 = 266;
+const KAFKA_SEEDS: u64 = 399;
+const TOMBSTONE_SEEDS: u64 = 70;
 const SWITCH_SEEDS: u64 = 140;
 
 /// Runs the script of each seed. Returns what they covered, unless the environment has chosen other seeds.
@@ -96,6 +98,10 @@ fn every_rule_holds_with_all_features_mixed() {
     let (runs, one, other) = coverage.rarest();
     println!("the rarest pair is {one:?} with {other:?}, in {runs} runs");
     assert!(runs >= SEEDS / 60, "too little is covered");
+    coverage.assert_reached(&[
+        (Milestone::BackgroundSync, 20),
+        (Milestone::StoredLimit, 20),
+    ]);
 }
 
 #[test]
@@ -135,9 +141,8 @@ fn every_rule_holds_under_both_defaults() {
         return;
     };
     coverage.assert_reached(&[
-        (Milestone::Switched, 15),
-        (Milestone::Undone, 8),
-        (Milestone::Followed, 15),
+        (Milestone::ToKafka, 15),
+        (Milestone::FromKafka, 15),
         (Milestone::Outlived, 8),
         (Milestone::DerivedRoll, 5),
         (Milestone::Manifest, 40),
@@ -147,10 +152,26 @@ fn every_rule_holds_under_both_defaults() {
 }
 
 #[test]
-fn every_rule_holds_with_faults_inside_an_application() {
-    let generate = aimed::generate_for_application;
-    if let Some(coverage) = run_seeds("inside_an_application", APPLICATION_SEEDS, generate) {
-        coverage.assert_reached(&[(Milestone::Manifest, 200), (Milestone::Followed, 80)]);
+fn every_rule_holds_with_faults_beside_a_manifest() {
+    let generate = aimed::generate_with_manifest;
+    if let Some(coverage) = run_seeds("beside_a_manifest", MANIFEST_SEEDS, generate) {
+        coverage.assert_reached(&[(Milestone::Manifest, 200)]);
+    }
+}
+
+#[test]
+fn every_rule_holds_with_faults_under_kafkas_defaults() {
+    let generate = aimed::generate_for_kafka;
+    if let Some(coverage) = run_seeds("under_kafkas_defaults", KAFKA_SEEDS, generate) {
+        coverage.assert_reached(&[(Milestone::ToKafka, 150), (Milestone::Manifest, 100)]);
+    }
+}
+
+#[test]
+fn every_rule_holds_with_faults_while_tombstones_expire() {
+    let generate = aimed::generate_for_tombstones;
+    if let Some(coverage) = run_seeds("while_tombstones_expire", TOMBSTONE_SEEDS, generate) {
+        coverage.assert_reached(&[(Milestone::MissedTombstone, 35)]);
     }
 }
 
@@ -160,10 +181,8 @@ fn every_rule_holds_with_faults_inside_a_switch() {
         return;
     };
     coverage.assert_reached(&[
-        (Milestone::Switched, 30),
-        (Milestone::Undone, 30),
-        (Milestone::HalfSwitched, 20),
-        (Milestone::NotStoredYet, 8),
+        (Milestone::ToKafka, 60),
+        (Milestone::FromKafka, 60),
         (Milestone::Outlived, 30),
     ]);
     for fault in aimed::FAULTS {

@@ -199,6 +199,8 @@ pub(super) struct LogModel {
     pub(super) expired_below: i64,
     /// The records below this offset survive a power cut. `None` if the log itself may not.
     pub(super) durable_below: Option<i64>,
+    /// The time of each acknowledged append, by its end offset.
+    pub(super) appended_at: BTreeMap<i64, i64>,
     pub(super) commits: [Commit; GROUPS.len()],
     /// The producers whose state the log must have. Any other starts a new epoch.
     pub(super) producers: BTreeMap<i64, Producer>,
@@ -260,6 +262,7 @@ impl LogModel {
             entry.removable_by = entry.removable_by.filter(|&by| by < end);
         }
         self.end = end;
+        self.appended_at.retain(|&appended, _| appended <= end);
         self.deletable_below = self.deletable_below.min(end);
         self.expired_below = self.expired_below.min(end);
         self.durable_below = self.durable_below.map(|below| below.min(end));
@@ -364,7 +367,7 @@ impl LogModel {
         }
     }
 
-    /// Marks the records that retention may delete under `config`, by raising `expired_below`. If the log `is_application`, its
+    /// Marks the records that retention may delete under `config`, by raising `expired_below`. Unless the log `follows_kafka`, its
     /// limits keep open transactions, and `retention.bytes` keeps unconsumed records unless `klog.on.full` is stated.
     pub(super) fn allow_retention(
         &mut self,
@@ -372,16 +375,16 @@ impl LogModel {
         consumed: &[Ids],
         now: i64,
         dir_limit: Limit,
-        is_application: bool,
+        follows_kafka: bool,
     ) {
         let deletes = config.has_policy("delete");
         let gives_way = dir_limit == Limit::Near && config.is_ring();
         let frees_consumed = deletes
             && (dir_limit > Limit::None || config.refuses())
             && !config.0["klog.retention.groups"].is_empty();
-        let keeps_unconsumed = is_application && !config.0.contains_key("klog.on.full");
+        let keeps_unconsumed = !follows_kafka && !config.0.contains_key("klog.on.full");
         // A corrupt batch hides its transaction.
-        let keeps_open = is_application && !self.has_corruption();
+        let keeps_open = !follows_kafka && !self.has_corruption();
         let mut bytes_after: u64 = self.entries.range(self.start..).map(|(_, e)| e.bytes).sum();
         let mut below = self.end;
         for (&offset, entry) in self.entries.range(self.start..) {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use klog::{ErrorKind, Isolation, Log, Offset};
 
-use super::defaults::BUILT_IN_AGE_MS;
 use super::machine::VOLUMES;
 use super::model::{Config, Entry, Limit, LogModel};
 use super::reads::scan;
@@ -41,7 +40,8 @@ pub(super) fn has_config(log: &Log, config: &Config) -> bool {
     let overrides = &log.config().overrides;
     let mut keys = config.0.iter();
     keys.all(|(key, value)| overrides.get(key).as_deref() == Some(value))
-        && overrides.get("retention.ms").is_some() == config.0.contains_key("retention.ms")
+        // Settings that were lost or replaced may leave a stored -1.
+        && (config.0.contains_key("retention.ms") || overrides.get("retention.ms").is_none_or(|ms| ms == "-1"))
 }
 
 impl World {
@@ -64,12 +64,8 @@ impl World {
                 if compacts || limit == Limit::Near {
                     model.allow_compaction(config, &self.consumed, now);
                 }
-                let mut config = config.clone();
-                if self.choices.may_apply_built_in_age(topic_of(log)) {
-                    config.0.entry("retention.ms").or_insert(BUILT_IN_AGE_MS);
-                }
-                let is_application = self.choices.is_application(topic_of(log));
-                model.allow_retention(&config, &self.consumed, now, limit, is_application);
+                let follows_kafka = self.choices.follows_kafka();
+                model.allow_retention(config, &self.consumed, now, limit, follows_kafka);
             }
         }
         self.backups.note_versions(&self.running.ops, &self.logs);
@@ -93,13 +89,12 @@ impl World {
                 partition(log)
             ));
         }
-        self.doubt_choices(loss);
         self.allow_deletions();
         for (log, end) in stored_ends.into_iter().enumerate() {
             self.observe_log(log, end, loss)
                 .map_err(|v| v.context(partition(log)))?;
         }
-        self.observe_choices(loss)?;
+        self.check_limits_are_stated()?;
         self.backups.note_versions(&self.running.ops, &self.logs);
         Ok(())
     }
@@ -125,7 +120,7 @@ impl World {
     }
 
     /// Whether a log may have lost its configuration, which was never durable.
-    pub(super) fn may_lack_config(&self, log: usize, loss: Loss) -> bool {
+    fn may_lack_config(&self, log: usize, loss: Loss) -> bool {
         self.logs[log].as_ref().is_none_or(|model| {
             loss == Loss::Unsynced && model.durable_below.is_none()
                 || model.awaits_config && loss > Loss::Nothing

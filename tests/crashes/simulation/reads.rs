@@ -9,6 +9,7 @@ use klog::{
 };
 
 use super::appends::durability;
+use super::coverage::Milestone;
 use super::defaults::check_no_loss_is_reported;
 use super::guarantees::Request;
 use super::machine::{Process, VOLUMES};
@@ -24,6 +25,24 @@ pub(super) fn options_of(number: usize) -> CursorOptions {
     CursorOptions {
         isolation: [Isolation::LogEnd, Isolation::TxnCommitted][number],
         ..CursorOptions::default()
+    }
+}
+
+pub(super) fn is_missed_tombstone(error: &Error) -> bool {
+    error.kind() == ErrorKind::OffsetOutOfRange && error.message().contains("removed tombstones")
+}
+
+/// Resumes a group, a second time if it is told of removed tombstones. Also returns the offset of that error.
+pub(super) fn resume(
+    manager: &Manager,
+    log: &Arc<Log>,
+    group: usize,
+    reset: OffsetReset,
+) -> klog::Result<(Cursor, Option<i64>)> {
+    let resume = || manager.resume(log, GROUPS[group], reset, options_of(group));
+    match resume() {
+        Err(e) if is_missed_tombstone(&e) => Ok((resume()?, e.offset())),
+        resumed => Ok((resumed?, None)),
     }
 }
 
@@ -516,20 +535,57 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn consume(&mut self, log: usize, group: usize, most: usize, sync: bool) -> Checked {
-        let (handle, name) = (self.log(log)?, GROUPS[group]);
-        let is_expected = |world: &Self, e: &Error| world.explains_corruption(Some(log), e);
-        let resume = |manager: &Manager| {
-            let resume = |reset| manager.resume(&handle, name, reset, options_of(group));
-            let cursor = resume(OffsetReset::Error).or_else(|e| match e.kind() {
-                ErrorKind::OffsetOutOfRange => resume(OffsetReset::Earliest),
-                _ => Err(e),
-            });
-            Scan::take(&mut cursor?, most)
-        };
-        let Outcome::Done(scan) = self.owner_call(resume, is_expected)? else {
+    /// Checks that a group at `position` was told of `removed` tombstones only if one was sent to an offset that it has not passed.
+    pub(super) fn check_missed_tombstone(
+        &mut self,
+        log: usize,
+        position: i64,
+        removed: Option<i64>,
+    ) -> Checked {
+        let Some(last) = removed else {
             return Ok(());
         };
+        self.reach(Milestone::MissedTombstone);
+        let is_tombstone = |(to, at, entry): &(usize, i64, Entry)| {
+            *to == log
+                && (position..=last).contains(at)
+                && entry.marker.is_none()
+                && entry.size == 0
+        };
+        if self.running.ops.len() == 1 && !self.sent.values().any(is_tombstone) {
+            return Rule::NoFalseAlarm.broken(format!("no tombstone is in {position}..={last}"));
+        }
+        Ok(())
+    }
+
+    /// A group fails a second time, or in its first read, only if the cleaner runs beside it.
+    pub(super) fn explains_missed_tombstone(&self, error: &Error) -> bool {
+        let may_compact =
+            |op: &Op| self.limit.is_some() || matches!(op, Op::Compact(..) | Op::Tick);
+        is_missed_tombstone(error)
+            && self.running.ops.len() > 1
+            && self.running.ops.iter().any(may_compact)
+    }
+
+    pub(super) fn consume(&mut self, log: usize, group: usize, most: usize, sync: bool) -> Checked {
+        let (handle, name) = (self.log(log)?, GROUPS[group]);
+        let is_expected = |world: &Self, e: &Error| {
+            world.explains_corruption(Some(log), e) || world.explains_missed_tombstone(e)
+        };
+        let read = |manager: &Manager| {
+            let resume = |reset| resume(manager, &handle, group, reset);
+            let (mut cursor, removed) = resume(OffsetReset::Error).or_else(|e| match e.kind() {
+                ErrorKind::OffsetOutOfRange if !is_missed_tombstone(&e) => {
+                    resume(OffsetReset::Earliest)
+                }
+                _ => Err(e),
+            })?;
+            Ok((Scan::take(&mut cursor, most)?, removed))
+        };
+        let Outcome::Done((scan, removed)) = self.owner_call(read, is_expected)? else {
+            return Ok(());
+        };
+        self.check_missed_tombstone(log, scan.from, removed)?;
         // Retention may have continued while the call waited for it.
         self.observe_start(log, handle.start_offset().0)?;
         let model = self.logs[log].as_ref().unwrap();

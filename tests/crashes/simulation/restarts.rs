@@ -3,15 +3,16 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use klog::{Access, ConfigSet, FileSystem, Manager, ManagerOptions, Resolved};
+use klog::{Access, ConfigSet, FileSystem, Finding, Manager, ManagerOptions, Resolved};
 
 use super::corruption::describe;
+use super::coverage::Milestone;
 use super::defaults::check_no_loss_is_reported;
 use super::machine::VOLUMES;
 use super::model::TOMBSTONE_MS;
 use super::observe::Loss;
 use super::rules::{Checked, Rule};
-use super::script::{Defaults, Mode};
+use super::script::Mode;
 use super::trace;
 use super::world::{Outcome, Program, World};
 
@@ -31,10 +32,11 @@ const MODE_KEYS: [(Mode, &str, &str); 8] = [
 
 impl World {
     pub(super) fn broker_config(&self) -> Arc<Resolved> {
-        self.broker_config_with(self.limit)
+        self.broker_config_with(self.limit.map(u64::cast_signed))
     }
 
-    pub(super) fn broker_config_with(&self, limit: Option<u64>) -> Arc<Resolved> {
+    /// The configuration that states this `klog.dir.max.bytes`.
+    pub(super) fn broker_config_with(&self, limit: Option<i64>) -> Arc<Resolved> {
         let mut config = ConfigSet::broker();
         let tombstone_ms = TOMBSTONE_MS.to_string();
         let modes = MODE_KEYS.iter().filter(|(mode, ..)| self.has(*mode));
@@ -51,10 +53,8 @@ impl World {
                 .unwrap();
             config.set("log.cleaner.io.buffer.size", "16384").unwrap();
         }
-        match self.choices.key {
-            Defaults::Unstated => {}
-            Defaults::Kafka => config.set("klog.defaults", "kafka").unwrap(),
-            Defaults::Application => config.set("klog.defaults", "application").unwrap(),
+        if self.choices.follows_kafka() {
+            config.set("klog.defaults", "kafka").unwrap();
         }
         if let Some(limit) = limit {
             config
@@ -139,8 +139,17 @@ impl World {
             // The operator lifts the limit for one start, so that the quarantine fits.
             let is_lifted = std::mem::take(&mut needs_higher_limit);
             if is_lifted {
-                options.config = self.broker_config_with(None);
+                options.config = self.broker_config_with(Some(-1));
                 self.owner.bytes_max = [u64::MAX; 2];
+            }
+            // Every second start relies on the limit that the one before has stored.
+            let omits_limit = self
+                .stored_limit
+                .take()
+                .is_some_and(|stored| !is_lifted && self.limit == Some(stored));
+            if omits_limit {
+                options.config = self.broker_config_with(None);
+                self.reach(Milestone::StoredLimit);
             }
             let inner_count = self.running.inner_count;
             let opened = self.call(&process, || Manager::open(options))?;
@@ -170,6 +179,11 @@ impl World {
                     if !was_disturbed {
                         self.note_trimmed_futures();
                     }
+                    let is_pending =
+                        |finding: &Finding| finding.text.contains("is not stored for later runs");
+                    if !omits_limit && !report.iter().any(is_pending) {
+                        self.stored_limit = self.limit;
+                    }
                     return Ok(loss);
                 }
                 Some(e) if self.explains_lack_of_space(&e) && is_quarantine_at_limit(&e) => {
@@ -186,7 +200,6 @@ impl World {
                 }
                 _ => process.kill(),
             }
-            self.note_failed_start();
         }
     }
 

@@ -18,7 +18,7 @@ pub(super) enum Rule {
     OnlyCommitted,
     /// Every deleted record has a rule.
     DeletionIsAllowed,
-    /// Acknowledged commits, configuration changes and switches of the defaults stay.
+    /// Acknowledged commits and configuration changes stay.
     StateIsKept,
     /// The owner, a refreshed reader and a new backup agree.
     Agreement,

@@ -65,7 +65,6 @@ pub(super) enum Mode {
 pub(super) enum Defaults {
     Unstated,
     Kafka,
-    Application,
 }
 
 /// How records are appended.

@@ -61,7 +61,8 @@ pub(super) fn generate(seed: u64) -> Script {
 
 fn at_the_size_limit(seed: u64) -> Script {
     let mut script = workloads::generate(FIRST_SEED + seed);
-    script.modes.push(Mode::Starts(Defaults::Application));
+    let key = [Defaults::Kafka, Defaults::Unstated][usize::from(seed % 40 == 9)];
+    script.modes.push(Mode::Starts(key));
     script
 }
 
@@ -96,7 +97,6 @@ fn shrinking_table(seed: u64) -> Script {
     steps.push(Step::At(random.below(400).try_into().unwrap(), crash));
     steps.extend([Op::Wait(700_000), Op::Tick].map(Step::Run));
     let modes = vec![
-        Mode::Starts(Defaults::Application),
         Mode::Unstated,
         Mode::FullSize,
         Mode::Defaults,

@@ -121,6 +121,8 @@ pub(super) struct World {
     pub(super) epoch: i16,
     /// `klog.dir.max.bytes`.
     pub(super) limit: Option<u64>,
+    /// The limit that the last start has stated and stored.
+    pub(super) stored_limit: Option<u64>,
     pub(super) dirs: [DirState; 2],
     /// The configurations that each topic may have during this step. The last one is current.
     pub(super) configs: [Vec<Config>; TOPICS.len()],
@@ -210,6 +212,7 @@ impl World {
             keys: script.keys(),
             epoch: 0,
             limit: has(Mode::DirLimit).then_some(DIR_LIMIT_BYTES),
+            stored_limit: None,
             dirs: Default::default(),
             configs: TOPICS.map(|_| vec![config.clone()]),
             choices: Choices::new(script.defaults()),

@@ -78,6 +78,7 @@ pub(super) fn ready_batch(records: &[Record], stamp: Option<Stamp>, codec: Codec
 }
 
 pub(super) fn stored(
+    log: &Log,
     base: i64,
     records: &[Record],
     epoch: i32,
@@ -101,6 +102,7 @@ pub(super) fn stored(
         base,
         last: base + i64::try_from(records.len()).unwrap() - 1,
         max_timestamp: records.iter().map(|r| r.timestamp).max().unwrap(),
+        appended_at: log.now().0,
         records,
         epoch,
         stamp,
@@ -149,6 +151,7 @@ pub(super) fn append(
     model.appends += 1;
     let epoch = options.leader_epoch.unwrap().0;
     let batch = stored(
+        log,
         model.end,
         records,
         epoch,
@@ -238,6 +241,7 @@ pub(super) fn marker_batch(
         records: Vec::new(),
         epoch,
         max_timestamp: timestamp,
+        appended_at: timestamp,
         stamp: Some(stamp),
         marker: Some(marker),
         append: model.appends,
@@ -300,7 +304,7 @@ pub(super) fn followed(
             Part::Data(who, records, codec) => {
                 let stamp = leaders_stamp(&state, *who);
                 let none = TimestampMs::NONE;
-                let batch = stored(base, records, epoch, none, stamp, after.appends);
+                let batch = stored(log, base, records, epoch, none, stamp, after.appends);
                 (batch, ready_batch(records, stamp, *codec))
             }
             Part::End(end) => {

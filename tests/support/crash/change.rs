@@ -370,7 +370,15 @@ impl Change {
                 let stamp = next_stamp(log, *who, *new_producer_epoch);
                 let epoch = next_epoch(log, model, *new_epoch);
                 let none = TimestampMs::NONE;
-                let batch = stored(model.end, records, epoch, none, stamp, model.appends + 1);
+                let batch = stored(
+                    log,
+                    model.end,
+                    records,
+                    epoch,
+                    none,
+                    stamp,
+                    model.appends + 1,
+                );
                 Some(Doubt::Appended(vec![batch]))
             }
             Self::End(end, _) => {

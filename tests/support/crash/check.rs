@@ -288,8 +288,17 @@ fn check_producers(log: &Log, state: &State) -> Result<(), String> {
         // A snapshot has only the last batch of each.
         let fits = right.batches.ends_with(&known.batches)
             && right.batches.is_empty() == known.batches.is_empty();
+        // Outside a transaction it has the time of its last append. A replay finds only the batch's timestamp, because the file times
+        // of the simulated disk are older.
+        let is_dated =
+            known.open_from.is_none() && known.last_timestamp == state.appended_at[&id.0];
         let rest = Known {
             batches: right.batches.clone(),
+            last_timestamp: if is_dated {
+                right.last_timestamp
+            } else {
+                known.last_timestamp
+            },
             ..known.clone()
         };
         if !fits || rest != *right {

@@ -31,6 +31,8 @@ pub(crate) use random::Random;
 
 /// The log directory of every test.
 pub(crate) const DIR: &str = "/data/logs";
+/// The name of a log's manifest. A stock broker removes such a file.
+pub(crate) const MANIFEST: &str = "09223372036854775807.timeindex.deleted";
 /// What the clocks show at first.
 pub(crate) const T: i64 = 1_700_000_000_000;
 

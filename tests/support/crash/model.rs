@@ -32,6 +32,8 @@ pub(crate) struct Stored {
     pub(crate) records: Vec<Record>,
     pub(crate) epoch: i32,
     pub(crate) max_timestamp: i64,
+    /// The time of the clock at its append.
+    pub(crate) appended_at: i64,
     pub(crate) stamp: Option<Stamp>,
     pub(crate) marker: Option<Marker>,
     /// Number of the append that brought it.
@@ -106,6 +108,8 @@ pub(crate) struct Ended {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
     pub(crate) producers: BTreeMap<i64, Known>,
+    /// The time of each producer's last append.
+    pub(crate) appended_at: BTreeMap<i64, i64>,
     pub(crate) ended: Vec<Ended>,
 }
 
@@ -120,6 +124,7 @@ impl State {
 
     fn take_in(&mut self, batch: &Stored) {
         let Some(stamp) = batch.stamp else { return };
+        self.appended_at.insert(stamp.id, batch.appended_at);
         let known = self.producers.entry(stamp.id).or_insert(Known {
             epoch: -1,
             coordinator_epoch: -1,

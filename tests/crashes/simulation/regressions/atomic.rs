@@ -93,7 +93,7 @@ fn a_backup_that_fails_to_read_a_start_offset_revives_no_record() {
 /// of an atomic write. That part was deleted, and must not keep the other logs from getting theirs.
 #[test]
 fn a_half_undone_retention_keeps_atomic_writes_in_other_logs() {
-    for key in [Defaults::Unstated, Defaults::Application] {
+    for key in [Defaults::Unstated, Defaults::Kafka] {
         for seed in 0..120 {
             check(
                 &[Mode::Starts(key), Mode::OneDir, Mode::ShortEnd],

@@ -232,10 +232,10 @@ fn compaction_does_not_hide_a_truncation_from_a_backup() {
 #[test]
 fn a_backup_reports_no_loss_while_retention_removes_a_segment() {
     let append = Run(Append(0, keyed(1, 0, 350), Builder, false));
-    for mode in [Mode::OnRoll, Mode::Starts(Defaults::Application)] {
+    for key in [Defaults::Unstated, Defaults::Kafka] {
         for calls in 0..40 {
             check(
-                &[mode, Mode::ShortEnd],
+                &[Mode::Starts(key), OnRoll, Mode::ShortEnd],
                 &[
                     Run(Configure(0, "retention.bytes", "800")),
                     append,
