@@ -17,8 +17,8 @@ use support::engine::{Home, NOW, append, offsets, rec};
 
 const PARTITIONS: i32 = 20_000;
 const DESCRIPTORS: u64 = 1024;
-/// What an idle partition may cost.
-const BYTES_EACH_MAX: usize = 4096;
+/// What a partition may cost while it waits for the background sync, whose request takes about 128 bytes.
+const BYTES_EACH_MAX: usize = 4352;
 
 fn partition(n: i32) -> TopicPartition {
     TopicPartition::new("t", n)
@@ -54,7 +54,7 @@ fn twenty_thousand_partitions_work_under_a_thousand_descriptors() {
         };
         assert_eq!(libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit), 0);
     }
-    let home = Home::new();
+    let home = Home::new().with_klog_defaults();
     let manager = home.open();
     let before = resident_bytes();
     append_to_each(&manager, 0);

@@ -94,7 +94,7 @@ fn token() -> klog_cancel {
 
 #[test]
 fn a_token_is_fired_in_a_signal_handler() {
-    let home = support::engine::Home::new();
+    let home = support::engine::Home::new().with_klog_defaults();
     let path = std::ffi::CString::new(home.dir.to_str().unwrap()).unwrap();
     let dirs = [path.as_ptr()];
     // SAFETY: integers and pointers, for which zero is a value.

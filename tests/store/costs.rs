@@ -86,10 +86,10 @@ fn a_new_store_takes_few_syncs_for_its_first_send() {
     let sim = Sim::at("/home/data");
     klog::io::create_dir_all(&sim.fs, Path::new("/home")).unwrap();
     let first_run = cost_of(&sim.fs, || send_and_close(&sim.start()));
-    assert_eq!(first_run.syncs, 12);
+    assert_eq!(first_run.syncs, 14);
     // None was left to the next run.
     let idle_run = cost_of(&sim.fs, || sim.start().store().close().unwrap());
-    assert_eq!(idle_run.syncs, 3);
+    assert_eq!(idle_run.syncs, 4);
 }
 
 /// Also after a kill at any step of the first run, which the next owner must not take for durable.

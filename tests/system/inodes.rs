@@ -34,7 +34,7 @@ fn a_log_moves_off_a_disk_without_inodes() {
     let open = || {
         Manager::open(ManagerOptions {
             dirs: dirs.to_vec(),
-            ..Home::at(&root).options()
+            ..Home::at(&root).with_klog_defaults().options()
         })
         .unwrap()
     };

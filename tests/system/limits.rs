@@ -33,7 +33,9 @@ fn with_volume(disk: SimFs) -> SimFs {
 }
 
 pub(crate) fn unlimited() -> Home {
-    Home::at(Path::new("/d")).set("retention.ms", -1)
+    Home::at(Path::new("/d"))
+        .with_klog_defaults()
+        .set("retention.ms", -1)
 }
 
 fn limited() -> Home {
@@ -274,6 +276,14 @@ fn without_space(test: impl Fn(&SimFs, &Manager, &Arc<Log>)) {
     }
 }
 
+/// Ends the transaction of [`without_space`].
+const ABORT: TxnMarker = TxnMarker {
+    producer_id: ProducerId(1),
+    producer_epoch: 0,
+    commit: false,
+    coordinator_epoch: 0,
+};
+
 #[test]
 fn commits_never_run_out_of_space() {
     without_space(|disk, manager, t| {
@@ -295,6 +305,8 @@ fn lowering_retention_and_ending_a_hold_need_no_space() {
     without_space(|_, manager, t| {
         alter(manager, GROUPS, "").unwrap();
         alter(manager, "retention.bytes", "200000").unwrap();
+        // Retention stops at an open transaction.
+        t.append_marker(&ABORT, &AppendOptions::default()).unwrap();
         manager.retain(t, Pass::Apply).unwrap();
         assert_eq!(put(t), Ok(()));
     });
@@ -303,15 +315,9 @@ fn lowering_retention_and_ending_a_hold_need_no_space() {
 #[test]
 fn only_the_marker_of_an_open_transaction_needs_no_space() {
     without_space(|_, _, t| {
-        let marker = TxnMarker {
-            producer_id: ProducerId(1),
-            producer_epoch: 0,
-            commit: false,
-            coordinator_epoch: 0,
-        };
-        t.append_marker(&marker, &AppendOptions::default()).unwrap();
+        t.append_marker(&ABORT, &AppendOptions::default()).unwrap();
         assert_eq!(t.last_stable_offset(), t.end_offset());
-        assert!((0..200).any(|_| t.append_marker(&marker, &AppendOptions::default()).is_err()));
+        assert!((0..200).any(|_| t.append_marker(&ABORT, &AppendOptions::default()).is_err()));
     });
 }
 
@@ -491,6 +497,7 @@ fn concurrent_writers_leave_the_headroom() {
 #[test]
 fn a_limit_below_a_mebibyte_is_rejected() {
     let error = Home::new()
+        .with_klog_defaults()
         .set_broker("klog.dir.max.bytes", 1000)
         .try_open()
         .unwrap_err();
@@ -500,7 +507,7 @@ fn a_limit_below_a_mebibyte_is_rejected() {
 
 #[test]
 fn the_reserve_may_have_any_content_and_length() {
-    let home = Home::new();
+    let home = Home::new().with_klog_defaults();
     let path = home.dir.join("klog.reserve");
     home.open().close().unwrap();
     assert!(!path.exists());

@@ -14,6 +14,7 @@ pub(crate) const HOUR: i64 = 3_600_000;
 /// A configuration in which topic `t` is kept for an hour.
 pub(crate) fn home() -> Home {
     Home::at(Path::new("/d"))
+        .with_klog_defaults()
         .set("retention.ms", HOUR)
         .set("index.interval.bytes", 0)
 }

@@ -25,6 +25,7 @@ fn value_at(offset: i64) -> String {
 
 fn open(dir: &Path) -> (Arc<Manager>, Vec<Arc<Log>>) {
     let home = Home::at(dir)
+        .with_klog_defaults()
         .set_broker("klog.dir.max.bytes", LIMIT)
         // A run is shorter than the default delays.
         .set_broker("log.initial.task.delay.ms", 0)

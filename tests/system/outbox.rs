@@ -94,6 +94,7 @@ fn consume(manager: &Manager, log: &Arc<Log>, drains: bool) {
 
 fn run_program(dir: &Path, on_full: &str) {
     let home = Home::at(dir)
+        .with_klog_defaults()
         .set_broker("klog.dir.max.bytes", LIMIT)
         .set_broker("klog.on.full", on_full)
         .set("klog.retention.groups", "g");

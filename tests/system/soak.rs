@@ -43,6 +43,7 @@ impl Clock for SteppingClock {
 
 fn open(dir: &Path) -> Manager {
     let mut home = Home::at(dir)
+        .with_klog_defaults()
         .set_broker("log.initial.task.delay.ms", 0)
         .set_broker("log.retention.check.interval.ms", 300)
         .set_broker("log.flush.scheduler.interval.ms", 500)

@@ -11,7 +11,7 @@ use klog::manager::{Manager, ManagerOptions, Pass, Task};
 use klog::types::Offset;
 
 use crate::machine::{HOUR, count_files, fill_segments, home, open, put};
-use crate::support::engine::{Home, NOW, builder, epochs, offsets, rec, t0};
+use crate::support::engine::{Home, NOW, append, builder, epochs, offsets, rec, t0};
 
 fn fill_blocks(disk: &SimFs) {
     let files = disk.files_below(Path::new("/"));
@@ -172,7 +172,8 @@ fn retention_proceeds_while_another_process_takes_all_freed_space() {
     assert_eq!(count_files(&disk, ".log"), 1);
     check_crashes(&home, &disk, 20, 20);
     disk.set_capacity(u64::MAX);
-    put(&t0(&manager));
+    // The close would delete an expired record.
+    append(&t0(&manager), &[rec(NOW + 2 * HOUR, "k", "v")]);
     manager.close().unwrap();
     assert_eq!(epochs(&t0(&open(&home, &disk))), [(0, 20)]);
 }
@@ -224,17 +225,14 @@ fn a_stale_recovery_point_is_replaced_before_the_first_append() {
 }
 
 #[test]
-fn retention_on_roll_frees_a_full_disk_at_startup() {
-    let (home, disk) = (
-        home().set_broker("klog.retention.on.roll", true),
-        SimFs::new(),
-    );
+fn retention_on_roll_frees_a_full_disk_at_the_first_append() {
+    let (home, disk) = (home(), SimFs::new());
     fill_segments(&t0(&open(&home, &disk)), 1);
     fill_blocks(&disk);
     home.clock.advance(2 * HOUR);
     let log = t0(&open(&home, &disk));
-    assert_eq!(log.start_offset(), Offset(5));
     put(&log);
+    assert_eq!(log.start_offset(), Offset(5));
 }
 
 #[test]

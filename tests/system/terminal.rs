@@ -11,7 +11,7 @@ const TEXT: &str = "a\x1b[31m\u{9b}1m\x07\x7f\r\u{a9}";
 #[test]
 fn control_characters_are_escaped() {
     let root = tree::scratch();
-    let home = Home::at(&root.path().join(TEXT));
+    let home = Home::at(&root.path().join(TEXT)).with_klog_defaults();
     fs::create_dir_all(home.dir.join(TEXT)).unwrap();
     let manager = home.open();
     let mut record = rec(NOW, TEXT, TEXT);
