@@ -53,7 +53,7 @@ pub(crate) struct Opened {
 }
 
 impl Opened {
-    /// Opens or creates the partition t-0, with a background thread but without its cleaner.
+    /// Opens or creates the partition t-0, with Kafka's defaults and a background thread, but without its cleaner.
     pub(crate) fn at(dir: &Path, keys: &[(&str, &str)]) -> Self {
         let path = CString::new(dir.to_str().unwrap()).unwrap();
         let paths = [path.as_ptr()];
@@ -70,7 +70,7 @@ impl Opened {
         ));
         for (key, value) in keys
             .iter()
-            .chain(&[("log.cleaner.enable", "false"), ("log.retention.ms", "-1")])
+            .chain(&[("log.cleaner.enable", "false"), ("klog.defaults", "kafka")])
         {
             must(klog_config_set(
                 options.config,

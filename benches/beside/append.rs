@@ -6,14 +6,13 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::config::LogConfig;
 use klog::format::builder::{BatchBuilder, BatchOptions};
 use klog::format::codec::Codec;
 use klog::log::{AppendOptions, Log, Shutdown};
 
 use super::clock::Worked;
 use super::codecs::Alone;
-use super::data::{Data, EACH, TIME, open_log};
+use super::data::{Data, EACH, TIME, kafka_config, open_log};
 use super::rounds::{Contest, Floor, K_CALLS, KafkaWork, M_RECORDS, RAW, Unit, Work};
 use super::{Bench, fresh};
 
@@ -22,11 +21,7 @@ pub(crate) const CHECKED_FROM: usize = 21;
 
 /// A log that nothing was appended to.
 pub(crate) fn empty_log(dir: &Path) -> Arc<Log> {
-    open_log(
-        &fresh(dir).join("t-0"),
-        LogConfig::default(),
-        Shutdown::Unclean,
-    )
+    open_log(&fresh(dir).join("t-0"), kafka_config(), Shutdown::Unclean)
 }
 
 /// The same bytes to a new file: the checksum and a pwrite for each batch.

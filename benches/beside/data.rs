@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::LogConfig;
+use klog::config::{ConfigSet, LogConfig};
 use klog::format::builder::{BatchBuilder, BatchOptions};
 use klog::io::{FileSystem, RealFs, SystemClock};
 use klog::log::{AppendOptions, DirHealth, HighWatermark, LoadOptions, Log, LogPlace, Shutdown};
@@ -83,7 +83,7 @@ impl Data {
 
     /// A log with so many batches whose times are a millisecond apart, closed in order, in `dir`/t-0.
     pub(crate) fn write_log(&self, dir: &Path, batches: u64, options: &AppendOptions) {
-        let log = open_log(&dir.join("t-0"), LogConfig::default(), Shutdown::Unclean);
+        let log = open_log(&dir.join("t-0"), kafka_config(), Shutdown::Unclean);
         let mut builder = BatchBuilder::new();
         for n in 0..batches {
             self.fill(&mut builder, 0, EACH, TIME + (n * EACH) as i64);
@@ -91,6 +91,13 @@ impl Data {
         }
         log.close().unwrap();
     }
+}
+
+/// The configuration under which a log does the same work as Kafka's.
+pub(crate) fn kafka_config() -> LogConfig {
+    let mut set = ConfigSet::broker();
+    set.set("klog.defaults", "kafka").unwrap();
+    LogConfig::clone(set.resolve().unwrap().log_config("t"))
 }
 
 /// Opens or makes a log outside of a manager.

@@ -2,11 +2,10 @@
 
 use std::path::PathBuf;
 
-use klog::config::LogConfig;
 use klog::format::builder::BatchBuilder;
 use klog::log::{AppendOptions, Shutdown, WriteDurability};
 
-use super::data::{Data, EACH, TIME, open_log};
+use super::data::{Data, EACH, TIME, kafka_config, open_log};
 use super::rounds::{Contest, K_CALLS, Work};
 use super::threads::in_threads;
 use super::{Bench, fresh};
@@ -21,7 +20,7 @@ fn by_klog(data: &Data, dir: PathBuf, preallocate: bool, appends: Appends) -> Wo
         ..AppendOptions::default()
     };
     Box::new(move || {
-        let mut config = LogConfig::default();
+        let mut config = kafka_config();
         config.preallocate = preallocate;
         let log = open_log(&fresh(&dir).join("t-0"), config, Shutdown::Unclean);
         let seconds = in_threads(1, |_| {

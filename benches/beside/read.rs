@@ -6,7 +6,6 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::LogConfig;
 use klog::format::builder::BatchOptions;
 use klog::format::codec::Codec;
 use klog::log::{AppendOptions, CursorOptions, Log, ReadOptions, Shutdown, TimeTarget};
@@ -14,7 +13,7 @@ use klog::types::{Offset, TimestampMs};
 
 use super::buffer::Buffer;
 use super::clock::Worked;
-use super::data::{Data, EACH, TIME, next, open_log};
+use super::data::{Data, EACH, TIME, kafka_config, next, open_log};
 use super::rounds::{Contest, Floor, GB, K_CALLS, KafkaWork, M_RECORDS, RAW, Work};
 use super::{Bench, fresh};
 
@@ -28,7 +27,7 @@ const NAMES: [&str; 4] = [
 const FETCH_BYTES: usize = 1 << 20;
 
 pub(crate) fn open(dir: &Path) -> Arc<Log> {
-    open_log(&dir.join("t-0"), LogConfig::default(), Shutdown::Clean)
+    open_log(&dir.join("t-0"), kafka_config(), Shutdown::Clean)
 }
 
 fn log_file(dir: &Path) -> File {

@@ -9,12 +9,11 @@ use std::sync::{Arc, Barrier};
 use std::thread;
 use std::time::Instant;
 
-use klog::config::LogConfig;
 use klog::format::builder::{BatchBuilder, BatchOptions};
 use klog::log::{AppendOptions, Log, Shutdown};
 
 use super::append::CHECKED_FROM;
-use super::data::{Data, EACH, TIME, open_log};
+use super::data::{Data, EACH, TIME, kafka_config, open_log};
 use super::rounds::{Contest, KafkaWork, M_RECORDS, RAW, Work};
 use super::{Bench, fresh};
 
@@ -100,7 +99,7 @@ impl Together {
 
 fn log(dir: &Path, n: u64) -> Arc<Log> {
     let dir = dir.join(format!("t-{n}"));
-    open_log(&dir, LogConfig::default(), Shutdown::Unclean)
+    open_log(&dir, kafka_config(), Shutdown::Unclean)
 }
 
 pub(crate) fn rows(bench: &mut Bench) {

@@ -102,6 +102,8 @@ impl Subject {
         let mut options: klog_manager_options = sized();
         options.dirs = paths.as_ptr();
         options.dir_count = 1;
+        // A background sync would disturb the timed calls.
+        options.flags = KLOG_OPEN_NO_BACKGROUND;
         let mut manager = klog_manager { id: 0 };
         must(klog_manager_open(
             &raw const options,

@@ -34,6 +34,8 @@ pub(crate) struct Filling {
 
 pub(crate) fn open(dir: &Path) -> (Manager, Arc<Log>) {
     let mut set = ConfigSet::broker();
+    // Kafka's classes do the same work on these directories.
+    set.set("klog.defaults", "kafka").unwrap();
     set.set_topic("t", "cleanup.policy", "compact").unwrap();
     set.set_topic("t", "segment.bytes", &SEGMENT_BYTES.to_string())
         .unwrap();

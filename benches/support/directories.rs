@@ -12,6 +12,8 @@ use klog::types::{TimestampMs, TopicPartition};
 
 fn config() -> Arc<Resolved> {
     let mut set = ConfigSet::broker();
+    // Kafka's classes do the same work on these directories.
+    set.set("klog.defaults", "kafka").unwrap();
     set.set("log.segment.bytes", "134217728").unwrap();
     Arc::new(set.resolve().unwrap())
 }
