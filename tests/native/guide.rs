@@ -52,7 +52,11 @@ fn the_readme_prints_its_records_before_and_after_retention() {
     assert_eq!(printed(&mut readme), "0 paid\n");
     assert_eq!(printed(&mut readme), "0 paid\n1 paid\n");
 
-    let filler = [(APPEND, &*appends(100_000))];
+    // The filler reads nothing, because the retention of its last roll may still overtake a cursor at the log start.
+    let filler = [
+        (APPEND, &*appends(100_000)),
+        ("KLOG_OFFSET_EARLIEST", "KLOG_OFFSET_LATEST"),
+    ];
     printed(&mut readme_program(scratch.path(), "filler", &filler));
     let output = printed(&mut readme);
     assert!(!output.starts_with("0 ") && output.ends_with("\n100002 paid\n"));
