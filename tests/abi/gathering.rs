@@ -363,3 +363,15 @@ fn closing_the_manager_reports_queued_records_that_were_rejected() {
         close(owner);
     }
 }
+
+#[test]
+fn closing_the_manager_reports_a_rejection_that_happened_before() {
+    let root = tempfile::tempdir().unwrap();
+    let owner = manager_with_flags(root.path(), 0);
+    let appender = open_appender(log(owner, "t"), |_| {});
+    add(appender, &vec![0; 2 << 20]);
+    let accepted = add(appender, b"a");
+    assert_eq!(got(appender, accepted, -1), (KLOG_OK, 0));
+    let closed = klog_manager_close(owner, 0, -1, null_mut());
+    assert_eq!(closed, KLOG_ERR_MESSAGE_TOO_LARGE);
+}

@@ -152,6 +152,8 @@ struct State {
     sequence: i32,
     /// The first failure that no flush has answered.
     failure: Option<Error>,
+    /// Whether a wait has returned a failure since the last one happened. The manager's close then does not repeat it.
+    has_reported_failure: bool,
 }
 
 impl Appender {
@@ -229,7 +231,9 @@ impl Appender {
         let batch = self.core.state.lock().queue.batch_of(ticket.0)?;
         self.core.wait_for_batch(&batch, patience)?;
         match batch.outcome.get() {
-            Some(outcome) => outcome.of_add(ticket.0 - batch.first_ticket),
+            Some(outcome) => outcome
+                .of_add(ticket.0 - batch.first_ticket)
+                .inspect_err(|_| self.core.state.lock().has_reported_failure = true),
             None => Err(Error::new(
                 ErrorKind::Bug,
                 "a batch is done without an outcome",
@@ -287,16 +291,20 @@ impl WeakAppender {
         self.0.strong_count() == 0
     }
 
-    /// Closes the appender and appends its queue. Returns only failures of these records; the appender's own flush or
-    /// close still reports every failure.
+    /// Closes the appender and appends its queue. Returns a failure that the program has not been told of, because the
+    /// thread may have met it before this call. The appender's own flush or close still reports every failure.
     pub(crate) fn drain(&self) -> Result<()> {
         let Some(core) = self.0.upgrade() else {
             return Ok(());
         };
-        let earlier = core.state.lock().failure.take();
+        let reported = {
+            let mut state = core.state.lock();
+            let has_reported = state.has_reported_failure;
+            state.failure.take_if(|_| has_reported)
+        };
         let appender = Appender { core };
         let drained = appender.close(Leftover::Append);
-        appender.core.state.lock().failure = earlier.or_else(|| drained.clone().err());
+        appender.core.state.lock().failure = reported.or_else(|| drained.clone().err());
         // The records of a deleted log were meant to be deleted with it.
         if appender.core.log.is_deleted() {
             return Ok(());
@@ -578,8 +586,9 @@ impl Drop for Work<'_> {
             let mut state = self.core.state.lock();
             state.queue.finish(taken);
             state.sequence = self.sequence;
-            if state.failure.is_none() {
-                state.failure = failure;
+            if let Some(failure) = failure {
+                state.failure.get_or_insert(failure);
+                state.has_reported_failure = false;
             }
             state.is_working = false;
             self.core.call_thread(&mut state);
