@@ -676,7 +676,7 @@ impl Manager {
         options: CursorOptions,
     ) -> Result<Cursor> {
         let mut cursor = self.claim_group(log, group, reset, options)?;
-        let removed = cursor.watch_tombstones()?;
+        let removed = cursor.watch_tombstones(group)?;
         if let Some(removed) = removed
             && let Some(error) = log.missed_tombstones(removed, cursor.position())
             && let Some(committed_at) = self.groups.commit_time(log, group)?

@@ -8,10 +8,13 @@
 //! good, and of which there is no dead letter (a copy in another topic) yet.
 
 use std::fmt::Debug;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use once_cell::race::OnceBox;
+
 use super::space::{Need, Refused};
+use super::tombstones::Removals;
 use crate::config::LogConfig;
 use crate::error::{Error, Result};
 use crate::format::commit_identity::LogIdentity;
@@ -82,8 +85,8 @@ pub(crate) struct Link {
     owner: OnceLock<Arc<dyn OwnerDirs>>,
     /// Whether the log has reported an append of expired records.
     has_reported_expired: AtomicBool,
-    /// No commit gets an earlier time. See `tombstones.rs`.
-    earliest_commit_ms: AtomicI64,
+    /// Allocated at its first use, because most logs never need it.
+    removals: OnceBox<Mutex<Removals>>,
     /// The last write that found no space.
     refused: Mutex<Option<Box<Refused>>>,
 }
@@ -98,13 +101,12 @@ impl Log {
         refused.as_deref().cloned().unwrap_or_default()
     }
 
-    pub(super) fn earliest_commit_time(&self) -> TimestampMs {
-        TimestampMs(self.link.earliest_commit_ms.load(Ordering::SeqCst))
+    pub(super) fn removals(&self) -> &Mutex<Removals> {
+        self.link.removals.get_or_init(Box::default)
     }
 
-    pub(super) fn raise_commit_time(&self, earliest: TimestampMs) {
-        let earliest_ms = &self.link.earliest_commit_ms;
-        earliest_ms.fetch_max(earliest.0, Ordering::SeqCst);
+    pub(super) fn known_removals(&self) -> Option<&Mutex<Removals>> {
+        self.link.removals.get()
     }
 
     /// Reports the first append whose `newest` record has expired already. The caller holds no lock.

@@ -3,14 +3,26 @@
 //! Such a group may have read the key's value, and would keep it for ever. So before the cleaner removes tombstones, it stores their last
 //! offset and the time in `klog.properties`. A group whose position is at or below that offset fails once:
 //!
-//! - when it resumes, if its commit is not later than that time. Every commit that follows a known removal is later, whatever the clock says;
-//! - at the next call of its open cursor.
+//! - at the next call of its open cursor;
+//! - or when it resumes, if its commit is not later than that time.
+//!
+//! So a commit's time says whether the group knew of the removal. Whatever the clock says, it is later only if the group did.
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::log_properties::{self, RemovedTombstones};
 use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::io::sync::Mutex;
 use crate::log::{Log, PropertiesFile};
+use crate::sorted::SortedMap;
 use crate::types::{Offset, TimestampMs};
+
+/// What this process knows of the removals in a log.
+#[derive(Debug, Default)]
+pub(super) struct Removals {
+    latest: Option<RemovedTombstones>,
+    /// For each group that has resumed, the latest removal that its cursor has checked.
+    checked: SortedMap<String, Option<RemovedTombstones>>,
+}
 
 impl Log {
     /// Whether the log keeps track of removed tombstones.
@@ -30,16 +42,38 @@ impl Log {
         Ok(removed)
     }
 
-    /// Makes later commits follow `removed`.
     pub(crate) fn remember_removed_tombstones(&self, removed: Option<RemovedTombstones>) {
-        if let Some(removed) = removed {
-            self.raise_commit_time(removed.first_later_time());
+        let Some(removed) = removed else { return };
+        let mut removals = self.removals().lock();
+        // A reader of the file may have been overtaken by the cleaner.
+        if removals
+            .latest
+            .is_none_or(|known| known.time <= removed.time)
+        {
+            removals.latest = Some(removed);
         }
     }
 
-    /// The time for a commit of a position in this log.
-    pub(crate) fn commit_time(&self) -> TimestampMs {
-        self.now().max(self.earliest_commit_time())
+    /// Records that `group` has checked its position against `removed`.
+    pub(crate) fn note_checked_tombstones(&self, group: &str, removed: Option<RemovedTombstones>) {
+        let mut removals = self.removals().lock();
+        removals.checked.insert(group.to_owned(), removed);
+    }
+
+    /// The time for a commit of `position` by `group`.
+    pub(crate) fn commit_time(&self, group: &str, position: Offset) -> TimestampMs {
+        let Some(removals) = self.known_removals().map(Mutex::lock) else {
+            return self.now();
+        };
+        let Some(latest) = removals.latest else {
+            return self.now();
+        };
+        let checked = removals.checked.get(group);
+        let is_unaware = checked.is_some_and(|checked| *checked != Some(latest));
+        if is_unaware && position <= latest.last_offset {
+            return latest.time;
+        }
+        self.now().max(latest.first_later_time())
     }
 
     /// The error for a group at `position`, if it may have missed one of the `removed` tombstones. At offset 0 it has read no value yet.

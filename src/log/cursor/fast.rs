@@ -140,10 +140,11 @@ impl Cursor {
         if !is_between_batches || self.has_missed_truncation() {
             return Ok(None);
         }
+        self.check_tombstones(self.next)?;
         self.decoded.clear();
         self.returned = 0;
         let mut packed = Packed::default();
-        if self.batch_at >= self.filled && !self.fill(max)? {
+        if self.batch_at >= self.filled && !self.fill_and_check(max)? {
             // Only the general path resets an inner bound.
             return Ok(self.inner_bound.is_none().then_some(packed));
         }

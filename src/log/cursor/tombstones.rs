@@ -7,20 +7,26 @@ use crate::types::Offset;
 
 /// What a cursor knows of the removals in its log.
 pub(super) struct TombstoneWatch {
+    group: String,
     known: Option<RemovedTombstones>,
     /// [`Cursor::changes`] before `known` was read. A removal is stored before it changes those.
     changes: (u64, u64),
 }
 
 impl Cursor {
-    /// Starts to watch for removals, and returns the latest one so far.
-    pub(crate) fn watch_tombstones(&mut self) -> Result<Option<RemovedTombstones>> {
+    /// Starts to watch for removals on behalf of `group`, and returns the latest one so far.
+    pub(crate) fn watch_tombstones(&mut self, group: &str) -> Result<Option<RemovedTombstones>> {
         if !self.log.reports_removed_tombstones() {
             return Ok(None);
         }
         let changes = self.changes();
         let known = self.log.read_removed_tombstones()?;
-        self.tombstones = Some(Box::new(TombstoneWatch { known, changes }));
+        self.log.note_checked_tombstones(group, known);
+        self.tombstones = Some(Box::new(TombstoneWatch {
+            group: group.to_owned(),
+            known,
+            changes,
+        }));
         Ok(known)
     }
 
@@ -35,7 +41,7 @@ impl Cursor {
     }
 
     /// Fails if tombstones at or after `position` were removed since the last check. It does so even if the buffer still has them,
-    /// because the group's next commit counts as proof that it knows of the removal.
+    /// because the cursor may be closed before it returns them.
     pub(super) fn check_tombstones(&mut self, position: Offset) -> Result<()> {
         let Some(watch) = &self.tombstones else {
             return Ok(());
@@ -43,8 +49,8 @@ impl Cursor {
         if watch.changes == self.changes() {
             return Ok(());
         }
-        let known = watch.known;
-        let missed = match self.watch_tombstones()? {
+        let (group, known) = (watch.group.clone(), watch.known);
+        let missed = match self.watch_tombstones(&group)? {
             Some(removed) if Some(removed) != known => {
                 self.log.missed_tombstones(removed, position)
             }

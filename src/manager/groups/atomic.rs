@@ -92,7 +92,7 @@ fn encode(position: &Position, builder: &mut BatchBuilder) -> Result<()> {
             || Metadata::Text("".into()),
             |id| Metadata::Identity(id.into()),
         ),
-        time: position.log.commit_time(),
+        time: position.log.commit_time(&position.group, position.offset),
         topic_id: None,
     };
     let (mut key, mut value) = (Vec::with_capacity(64), Vec::with_capacity(256));

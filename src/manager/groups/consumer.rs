@@ -148,10 +148,16 @@ impl Groups {
         if let Some(offset) = offset.filter(|_| stored < Offset::ZERO || stored > end) {
             return Err(out_of_range(log, group, offset));
         }
+        if log.config().cleanup_policy.compact && log.reports_removed_tombstones() {
+            // The commit's time depends on the owner's latest removal.
+            log.read_removed_tombstones()?;
+        }
         self.with_file(consumer, claim, log, group, |file| {
             // This commit must precede a Kafka client's, even if the broker's clock was ahead.
             let earliest = self.store.lock().foreign_commit_time(log, group);
-            let time = log.commit_time().max(earliest.unwrap_or(TimestampMs::NONE));
+            let time = log
+                .commit_time(group, stored)
+                .max(earliest.unwrap_or(TimestampMs::NONE));
             file.commit(stored, identity.clone(), time, durability)?;
             let versions = log.watch_files(AsOf::Now);
             if file.is_unchanged(versions) {

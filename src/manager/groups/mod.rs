@@ -331,7 +331,7 @@ impl Groups {
         let mut state = self.store.lock();
         let (offsets, shard) = state.home(group)?;
         let change = offset.map_or(Ok(Change::Keep), |offset| {
-            shard.change_to(&mut Consumed::new(log), offset)
+            shard.change_to(&mut Consumed::new(log), group, offset)
         })?;
         shard.append(&offsets, log.partition(), group, change, notes)?;
         Ok((offsets, Self::take_due(&mut state, group).is_some()))

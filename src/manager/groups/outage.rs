@@ -146,7 +146,9 @@ impl Groups {
         })?;
         // This commit must precede a Kafka client's, even if the broker's clock was ahead.
         let earliest = state.foreign_commit_time(log, group);
-        let time = log.commit_time().max(earliest.unwrap_or(TimestampMs::NONE));
+        let time = log
+            .commit_time(group, offset)
+            .max(earliest.unwrap_or(TimestampMs::NONE));
         file.commit(offset, identity, time, durability)?;
         // Reading the file adds it to the space that the directory uses.
         state.files().read(log, group).map(drop)

@@ -31,8 +31,8 @@ impl<'l> Consumed<'l> {
         self.log.end_offset()
     }
 
-    pub(super) fn commit_time(&self) -> TimestampMs {
-        self.log.commit_time()
+    pub(super) fn commit_time(&self, group: &str, offset: Offset) -> TimestampMs {
+        self.log.commit_time(group, offset)
     }
 
     fn identity(&mut self) -> Result<Option<&LogIdentity>> {

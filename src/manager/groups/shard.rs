@@ -169,7 +169,7 @@ impl Shard {
             if let (Some((consumed, _)), Some(offset)) = (&mut limit, offset) {
                 // An active member has started from the corrected position already.
                 notes.retain(|(number, _)| ![ACTIVE, MARKS, MEMBERSHIP].contains(number));
-                change = self.change_to(consumed, offset)?;
+                change = self.change_to(consumed, &group, offset)?;
             }
             self.append(log, partition, &group, change, &notes)?;
         }
@@ -378,7 +378,7 @@ impl Shard {
         let mut notes = self.notes.tombstones(partition, group);
         notes.retain(|(number, _)| ![MARKS, MEMBERSHIP].contains(number) || position.is_none());
         let change = position.map_or(Ok(Change::Delete), |(consumed, offset)| {
-            self.change_to(consumed, offset)
+            self.change_to(consumed, group, offset)
         })?;
         self.append(log, partition, group, change, &notes)
     }
@@ -386,6 +386,7 @@ impl Shard {
     pub(super) fn change_to(
         &mut self,
         consumed: &mut Consumed<'_>,
+        group: &str,
         offset: Offset,
     ) -> Result<Change> {
         let metadata = consumed
@@ -394,7 +395,7 @@ impl Shard {
         Ok(Change::Set(Commit {
             offset,
             metadata,
-            time: consumed.commit_time(),
+            time: consumed.commit_time(group, offset),
             topic_id: None,
         }))
     }

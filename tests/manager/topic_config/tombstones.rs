@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use klog::log::{Cursor, CursorOptions, Log, WriteDurability};
-use klog::manager::{Access, CleanOptions, Manager, ManagerOptions, OffsetReset, Roll};
+use klog::manager::{Access, CleanOptions, Manager, ManagerOptions, OffsetReset, Roll, WriteBatch};
 use klog::{ErrorKind, Offset, Result};
 
 use super::DAY;
@@ -144,6 +144,33 @@ fn a_cursor_that_has_read_ahead_fails_before_its_group_can_commit() {
     expire_tombstones(&home, &manager);
     assert_missed(cursor.next_records(1));
     assert_eq!(cursor.next_records(1).unwrap().get(0).unwrap().value, None);
+}
+
+#[test]
+fn a_commit_after_the_removal_does_not_hide_it() {
+    for (is_consumer, is_atomic) in [(false, false), (false, true), (true, false)] {
+        let home = home();
+        let owner = with_tombstone(&home);
+        let consumer = is_consumer.then(|| Manager::open_consumer(home.options()).unwrap());
+        let manager = consumer.as_ref().unwrap_or(&owner);
+        let mut cursor = resume(manager, "slow").unwrap();
+        assert_eq!(cursor.next_records(1).unwrap().len(), 1);
+        expire_tombstones(&home, &owner);
+        home.clock.advance(DAY);
+        drop(cursor);
+        if is_atomic {
+            let mut write = WriteBatch::new();
+            write.commit_offset(&t0(manager), "slow", Offset(1));
+            manager.write(&mut write).unwrap();
+        } else {
+            commit(manager, "slow", 1);
+        }
+        manager.close().unwrap();
+        owner.close().unwrap();
+        let owner = home.open();
+        assert_missed(resume(&owner, "slow"));
+        assert_eq!(resume(&owner, "slow").unwrap().position(), Offset(1));
+    }
 }
 
 #[test]
