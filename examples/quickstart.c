@@ -37,8 +37,6 @@ static klog_manager open_dir(const char *dir) {
     klog_manager manager;
     options.dirs = &dir;
     options.dir_count = 1;
-    /* Otherwise klog warns, for each of the broker's partitions, that retention and compaction skip it. */
-    options.flags = KLOG_OPEN_QUIET;
     must(klog_manager_open(&options, &manager, &err), "open");
     return manager;
 }

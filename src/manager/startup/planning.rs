@@ -184,10 +184,26 @@ pub(super) fn read_topics(
         && config.purpose() == Purpose::Program
         && !config.broker.rules.manages_only_declared_topics
     {
-        let current = jobs.iter().filter(|job| job.role == Role::Current);
-        let unmanaged =
-            current.filter_map(|job| Some((job, unmanaged_warning(&job.options.config)?)));
-        report_some(unmanaged, report);
+        // A broker has many partitions, and they are unmanaged for one reason.
+        let mut has_listed_brokers = false;
+        let mut unmanaged = Vec::new();
+        for job in jobs.iter().filter(|job| job.role == Role::Current) {
+            let config = &job.options.config;
+            let Some(text) = unmanaged_warning(config) else {
+                continue;
+            };
+            let is_brokers = config.deletion.is_brokers && config.forbids_deletion().is_none();
+            if !is_brokers {
+                unmanaged.push((job, text));
+            } else if !has_listed_brokers {
+                has_listed_brokers = true;
+                unmanaged.push((
+                    job,
+                    format!("{text}; the same holds for the broker's other partitions"),
+                ));
+            }
+        }
+        report_some(unmanaged.into_iter(), report);
     }
     Ok(topics)
 }

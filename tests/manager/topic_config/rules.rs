@@ -136,7 +136,7 @@ fn opening_a_brokers_directory_starts_no_deletion() {
     home.clock.set(TimestampMs(NOW + 5000 * DAY));
     manager.tick().unwrap();
     assert_eq!(sizes(&manager), before);
-    assert_eq!(warnings(&manager, "unmanaged"), before.len() - 1);
+    assert_eq!(warnings(&manager, "unmanaged"), 1);
     assert!(!fixture.dir.join("ledger-0/klog.properties").exists());
 }
 
