@@ -49,6 +49,10 @@ pub(super) fn put_segment(disk: &SimFs, log_dir: &str, base: i64) {
 }
 
 pub(super) fn open_dirs(disk: &SimFs, dirs: &[&str]) -> Manager {
+    try_open(disk, dirs).unwrap()
+}
+
+pub(super) fn try_open(disk: &SimFs, dirs: &[&str]) -> Result<Manager, klog::Error> {
     let config = Arc::new(ConfigSet::broker().resolve().unwrap());
     Manager::open(ManagerOptions {
         fs: Arc::new(disk.clone()),
@@ -56,7 +60,6 @@ pub(super) fn open_dirs(disk: &SimFs, dirs: &[&str]) -> Manager {
         recovery_threads: Some(1),
         ..ManagerOptions::new(dirs.iter().map(Into::into).collect(), config)
     })
-    .unwrap()
 }
 
 pub(super) fn open(disk: &SimFs) -> Manager {

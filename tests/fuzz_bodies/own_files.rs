@@ -14,7 +14,7 @@ use klog::{ConfigEntry, ConfigSet, ConfigSource, ErrorKind, FileSystem, Log, Off
 use super::Choices;
 use super::disk::{
     DIR, LOG_DIR, RECORDS, get, log_of, open, open_dirs, partition, put, put_segment, sealed,
-    unsealed, with_length,
+    try_open, unsealed, with_length,
 };
 
 /// Flag: append the checksum line to the rest of the input.
@@ -320,9 +320,15 @@ pub(super) fn dir_limit(data: &[u8]) {
             .strip_prefix(head(LIMIT, "max.bytes="))?;
         number.strip_suffix('\n')?.parse::<u64>().ok()
     });
+    let limit = stored.filter(|bytes| (1..=i64::MAX as u64).contains(bytes));
+    if limit.is_some_and(|bytes| bytes < 1 << 20) {
+        let refused = try_open(&disk, &[DIR]).unwrap_err();
+        assert_eq!(refused.kind(), ErrorKind::InvalidConfig);
+        assert_eq!(get(&disk, &path), Some(content), "the file is kept");
+        return;
+    }
     let manager = open(&disk);
     assert_eq!(log_of(&manager).end_offset(), Offset(RECORDS));
-    let limit = stored.filter(|bytes| (1 << 20..=i64::MAX as u64).contains(bytes));
     assert_eq!(manager.config().broker.dir_max_bytes, limit);
     manager.close().unwrap();
     assert_eq!(get(&disk, &path), Some(content), "the file is kept");
@@ -333,6 +339,7 @@ pub(super) fn limit_seeds() -> Vec<Vec<u8>> {
     vec![
         [&[0], LIMIT].concat(),
         sealed(0),
+        sealed((1 << 20) - 1),
         sealed(1 << 20),
         sealed(i64::MAX as u64),
         sealed(u64::MAX),
