@@ -225,7 +225,9 @@ impl LogListener for OnRoll {
     }
 
     fn before_appends(&self, log: &Log) {
-        self.keep_limits(log);
+        if log.size_bytes() > 0 {
+            self.keep_limits(log);
+        }
     }
 
     fn rolled(&self, log: &Log) {
@@ -236,6 +238,17 @@ impl LogListener for OnRoll {
             self.cleaning.request_turn();
         }
         self.sweep.after_roll();
+    }
+
+    /// A program that rolls usually runs retention or compaction next, and reads the result. So the threads are not woken to do
+    /// that first. Their next pass keeps the limits if the program does not.
+    fn rolled_by_program(&self, log: &Log) {
+        if self.cleaning.has_threads() && !log.config().needs_retention_at(log.size_bytes()) {
+            self.limit_snapshots(log);
+            self.sweep.after_roll();
+        } else {
+            self.rolled(log);
+        }
     }
 
     fn free_space(&self, error: Error, need: Need<'_>) -> Result<Rank> {

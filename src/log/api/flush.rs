@@ -168,7 +168,7 @@ impl Log {
     pub fn roll(&self) -> Result<Offset> {
         self.free_space_to_roll()?;
         let base = self.roll_for_upkeep()?;
-        self.notify_listener(|listener| listener.rolled(self));
+        self.notify_listener(|listener| listener.rolled_by_program(self));
         Ok(base)
     }
 

@@ -58,8 +58,11 @@ pub(crate) trait LogListener: Debug + Send + Sync {
     /// All appends wait for this call. It follows `before_first_append`, and a roll after which the log needs retention at once.
     fn before_appends(&self, log: &Log);
 
-    /// An append or the application has rolled the log.
+    /// An append has rolled the log.
     fn rolled(&self, log: &Log);
+
+    /// The program has called [`Log::roll`].
+    fn rolled_by_program(&self, log: &Log);
 
     /// A write has failed with `error`. If that is a lack of space, frees some. Returns the rank for the next attempt (how much reserved
     /// space it may use), or the final error.

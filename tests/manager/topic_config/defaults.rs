@@ -180,3 +180,22 @@ fn a_rust_application_runs_its_background_work() {
     eventually(|| log.recovery_point() == log.end_offset());
     manager.close().unwrap();
 }
+
+#[test]
+fn a_programs_roll_leaves_retention_to_its_next_call() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = ConfigSet::broker();
+    config.set_topic("t", "retention.ms", "1").unwrap();
+    let manager = Application::open(dir.path(), &config).unwrap();
+    let log = t0(&manager);
+    for _ in 0..3 {
+        log.append_one(None, Some(b"old")).unwrap();
+        log.roll().unwrap();
+        // A thread that had been woken would delete the segment meanwhile.
+        std::thread::sleep(std::time::Duration::from_millis(30));
+    }
+    assert_eq!(left(&log), 3);
+    manager.retain(&log, Pass::Apply).unwrap();
+    assert_eq!(left(&log), 0);
+    manager.close().unwrap();
+}
