@@ -6,7 +6,7 @@
 //! - at the next call of its open cursor;
 //! - or when it resumes, if its commit is not later than that time.
 //!
-//! So a commit's time says whether the group knew of the removal. Whatever the clock says, it is later only if the group did.
+//! So a commit's time says whether the group knew of the removal: a commit that follows it gets a later time only if the group did.
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::log_properties::{self, RemovedTombstones};

@@ -19,9 +19,14 @@ impl Cursor {
         if !self.log.reports_removed_tombstones() {
             return Ok(None);
         }
+        let known = self.renew_watch(group)?;
+        self.log.note_checked_tombstones(group, known);
+        Ok(known)
+    }
+
+    fn renew_watch(&mut self, group: &str) -> Result<Option<RemovedTombstones>> {
         let changes = self.changes();
         let known = self.log.read_removed_tombstones()?;
-        self.log.note_checked_tombstones(group, known);
         self.tombstones = Some(Box::new(TombstoneWatch {
             group: group.to_owned(),
             known,
@@ -50,13 +55,17 @@ impl Cursor {
             return Ok(());
         }
         let (group, known) = (watch.group.clone(), watch.known);
-        let missed = match self.watch_tombstones(&group)? {
-            Some(removed) if Some(removed) != known => {
-                self.log.missed_tombstones(removed, position)
-            }
-            _ => None,
+        let Some(removed) = self.renew_watch(&group)?.filter(|now| Some(*now) != known) else {
+            return Ok(());
         };
-        missed.map_or(Ok(()), Err)
+        if position > removed.last_offset {
+            // The cursor has read the tombstones. But the group may still commit below them, and must then fail when it resumes.
+            return Ok(());
+        }
+        self.log.note_checked_tombstones(&group, Some(removed));
+        self.log
+            .missed_tombstones(removed, position)
+            .map_or(Ok(()), Err)
     }
 
     /// As [`Self::fill`], but fails without advancing if a removal has overlapped the read.
