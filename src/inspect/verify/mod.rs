@@ -469,13 +469,17 @@ impl<'a> Run<'a> {
                 // This changes only the view.
                 crate::io::remove_file_if_exists(files, path)?;
             }
+            let is_tiered = || {
+                let broker = self.broker.get_or_init(read_broker);
+                broker.is_tiered(files, dir, &partition.topic)
+            };
+            let mut lost = lost_segments(fs, dir, Evidence::Manifest)?;
+            // A broker removes the segments that it has in remote storage, and knows no manifest.
+            lost.retain(|_| !is_tiered());
             let known = Known {
                 facts: view.facts,
-                lost: &lost_segments(fs, dir, Evidence::Manifest)?,
-                is_tiered: &|| {
-                    let broker = self.broker.get_or_init(read_broker);
-                    broker.is_tiered(files, dir, &partition.topic)
-                },
+                lost: &lost,
+                is_tiered: &is_tiered,
                 is_compact: &|| {
                     let read = || RefCell::new(StoredTopics::new(read_broker()));
                     let mut topics = self.topics.get_or_init(read).borrow_mut();
