@@ -16,6 +16,7 @@ pub(crate) const NEW_FILE: &str = "klog.properties.new";
 
 const VERSION: &str = "1";
 const OVERRIDE: &str = "override.";
+const SAFEGUARD: &str = "manager.";
 
 /// The content of the file.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -93,9 +94,13 @@ pub(crate) fn write(properties: &LogProperties) -> Vec<u8> {
             let groups = escape(&settings.store_groups.join(","));
             lines.push(format!("store.groups={groups}"));
         }
-        let overrides = &settings.overrides;
-        let line = |key| Some(format!("{OVERRIDE}{key}={}", escape(&overrides.get(key)?)));
-        lines.extend(overrides.keys().filter_map(line));
+        for (prefix, set) in [
+            (OVERRIDE, &settings.overrides),
+            (SAFEGUARD, &settings.safeguards),
+        ] {
+            let line = |key| Some(format!("{prefix}{key}={}", escape(&set.get(key)?)));
+            lines.extend(set.keys().filter_map(line));
+        }
     }
     checksum_line::append(&(lines.join("\n") + "\n"))
 }
@@ -175,11 +180,16 @@ pub(crate) fn parse(content: &[u8]) -> Result<LogProperties> {
         let groups = get("store.groups").unwrap_or_default();
         settings.store_groups = groups.split_terminator(',').map(str::to_owned).collect();
     }
-    for line in &lines {
-        if let Some(key) = line.key.strip_prefix(OVERRIDE)
-            && !matches!(settings.overrides.set_recorded(key, &line.value), Ok(true))
-        {
-            return Err(later(format!("unknown key or value in line {}", line.line)));
+    for (prefix, set) in [
+        (OVERRIDE, &mut settings.overrides),
+        (SAFEGUARD, &mut settings.safeguards),
+    ] {
+        for line in &lines {
+            if let Some(key) = line.key.strip_prefix(prefix)
+                && !matches!(set.set_recorded(key, &line.value), Ok(true))
+            {
+                return Err(later(format!("unknown key or value in line {}", line.line)));
+            }
         }
     }
     // Up to 0.8.0, these flags suspended an inherited limit. With the scope `default` that was only Kafka's 7 days.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use klog::io::{Clock, SystemClock};
 use klog::manager::{CleanOptions, CreateOptions, Manager, Roll};
-use klog::{Offset, TopicPartition, WriteDurability};
+use klog::{ConfigSet, Offset, TopicPartition, WriteDurability};
 
 use crate::brokers::assert_prints;
 use crate::examples::Shell;
@@ -276,4 +276,46 @@ fn a_follower_that_misses_a_tombstone_fails_once_too() {
     assert_names_the_tombstone(&String::from_utf8_lossy(&ended.stderr));
     let again = run(&home, "cat t-0 --group g --template %k");
     assert_eq!((again.code, &*again.stdout), (0, "x\ny\n"), "{again:?}");
+}
+
+#[test]
+fn commands_keep_the_records_that_a_key_of_the_programs_manager_keeps() {
+    let home = Home::new()
+        .with_klog_defaults()
+        .set("retention.ms", 1000)
+        .set_broker("log.cleanup.policy", "compact");
+    let manager = home.open();
+    t0(&manager).append_one(Some(b"k"), Some(b"old")).unwrap();
+    manager.close().unwrap();
+    let records = |line: &str| {
+        run(&home, line);
+        run(&home, "cat t-0 --template %v").stdout
+    };
+    assert_eq!(records("append t-0 --template %k"), "old\n");
+    assert_eq!(records("retain t-0"), "old\n");
+
+    // The key may change while the program runs.
+    let manager = home.open();
+    let mut change = ConfigSet::broker();
+    change.set("log.cleanup.policy", "delete").unwrap();
+    manager.set_config(&change).unwrap();
+    manager.abandon();
+    assert_eq!(records("append t-0 --template %k"), "");
+}
+
+#[test]
+fn the_manifest_reports_no_loss_of_segments_in_remote_storage() {
+    let home = Home::new().with_klog_defaults();
+    let manager = home.open();
+    for _ in 0..2 {
+        fill(&t0(&manager), 1);
+        t0(&manager).roll().unwrap();
+    }
+    manager.close().unwrap();
+    for ending in ["log", "index", "timeindex"] {
+        home.remove(&format!("{:020}.{ending}", 0));
+    }
+    assert_ne!(run(&home, "verify").code, 0);
+    fs::create_dir(home.dir.join("remote-log-index-cache")).unwrap();
+    assert_eq!(run(&home, "verify").code, 0);
 }

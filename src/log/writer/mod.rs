@@ -95,7 +95,7 @@ struct State {
     sync: SyncState,
     /// Lets a clean shutdown skip syncs. `None` unless all files were durable or empty after loading, and only appends have followed.
     at_load: Option<AtLoad>,
-    /// The state of the rolls that `klog.defaults=application` derives.
+    /// The state of the rolls that klog derives from the limits.
     derived: derived_roll::DerivedRoll,
     /// The state of the checks against size limits.
     limits: Limits,

@@ -148,7 +148,7 @@ impl Groups {
         if let Some(offset) = offset.filter(|_| stored < Offset::ZERO || stored > end) {
             return Err(out_of_range(log, group, offset));
         }
-        if log.config().cleanup_policy.compact && log.reports_removed_tombstones() {
+        if log.config().is_compacted_by_owner && log.reports_removed_tombstones() {
             // The commit's time depends on the owner's latest removal.
             log.read_removed_tombstones()?;
         }

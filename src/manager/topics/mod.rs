@@ -20,6 +20,7 @@ use super::report::{Report, log_in};
 use super::{Access, LowerParts, ManagerOptions};
 use crate::config::{LogConfig, Provenance, Purpose, Resolved, TopicOverrides, TopicSettings};
 use crate::error::Result;
+use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::io::sync::Mutex;
 use crate::log::{Event, EventKind, FindingKind, Log};
@@ -141,7 +142,18 @@ impl Topics {
                 _ => TopicSettings::of(overrides),
             };
         }
+        settings.safeguards = self.safeguards(topic).unwrap_or_default();
         settings
+    }
+
+    /// The keys of this manager that `topic` must store. Only a program that owns plain logs has any.
+    fn safeguards(&self, topic: &str) -> Option<TopicOverrides> {
+        let config = self.config();
+        let stores_them = self.context.access() == Access::Own
+            && config.purpose() == Purpose::Program
+            && !config.broker.is_stores()
+            && topic != OFFSETS_TOPIC;
+        stores_them.then(|| config.topic_defaults.safeguards())
     }
 
     /// Publishes the warnings of the overrides that a program has passed for `topic`.
@@ -242,6 +254,10 @@ impl Topics {
 
     /// Brings the log's `klog.properties` up to date.
     fn store_settings(&self, topics: &mut StoredTopics, log: &Log) -> Result<()> {
+        let topic = &log.partition().topic;
+        if let Some(safeguards) = self.safeguards(topic) {
+            topics.set_safeguards(topic, safeguards)?;
+        }
         let update = topics.take_update(log.partition());
         let Some(content) = update.filter(|_| self.context.access() == Access::Own) else {
             return Ok(());

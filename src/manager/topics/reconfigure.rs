@@ -28,6 +28,12 @@ impl Topics {
             self.config.store(Arc::clone(&after));
             self.cleaning.set_rate(&after.broker);
             self.apply_config(topics, logs.values());
+            if after.topic_defaults.safeguards() != before.topic_defaults.safeguards() {
+                for log in logs.values() {
+                    // The log's next flush tries again, and returns the error.
+                    let _ = self.store_settings(topics, log);
+                }
+            }
             let expiration_ms = after.broker.producer_id_expiration_ms;
             if expiration_ms != before.broker.producer_id_expiration_ms {
                 for log in logs.values().chain(&self.registry.futures()) {

@@ -383,6 +383,25 @@ impl StoredTopics {
         }
     }
 
+    /// Replaces the safeguards of a topic, in memory. A topic without intact settings gets none.
+    pub(super) fn set_safeguards(&mut self, name: &str, safeguards: TopicOverrides) -> Result<()> {
+        let Some(topic) = self.get_mut(name) else {
+            return Ok(());
+        };
+        let mut settings = topic.settings();
+        if settings.safeguards == safeguards {
+            return Ok(());
+        }
+        let is_klogs =
+            topic.stored.is_some() || topic.members.values().any(|member| member.log_id.is_some());
+        let is_intact = |member: &Member| !matches!(member.file, FileState::Unreadable(_));
+        if !is_klogs || topic.is_lost() || !topic.members.values().all(is_intact) {
+            return Ok(());
+        }
+        settings.safeguards = safeguards;
+        topic.restate(settings)
+    }
+
     fn member(&self, partition: &TopicPartition) -> Option<(&Topic, &Member)> {
         let topic = self.by_name.get(&*partition.topic)?;
         Some((topic, topic.members.get(&partition.partition)?))

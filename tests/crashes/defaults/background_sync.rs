@@ -14,7 +14,7 @@ fn check(crashed: &Machine, ends: &[i64]) {
     for (number, &end) in (0..).zip(ends).filter(|(_, end)| **end > 0) {
         let found = offsets(&log(&manager, number));
         assert!(
-            found.starts_with(&Vec::from_iter(0..end)),
+            found.starts_with(&(0..end).collect::<Vec<_>>()),
             "t-{number} has {found:?}, not all below {end}"
         );
     }

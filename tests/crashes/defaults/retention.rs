@@ -37,7 +37,11 @@ fn no_crash_gives_a_log_a_limit_that_was_never_stated() {
             let end = log(&manager, 0).end_offset().0;
             age(crashed, &manager);
             let found = offsets(&log(&crashed.open(""), 0));
-            assert_eq!(found, Vec::from_iter(0..=end), "crash {number} of {runs:?}");
+            assert_eq!(
+                found,
+                (0..=end).collect::<Vec<_>>(),
+                "crash {number} of {runs:?}"
+            );
         }
     });
 }

@@ -152,13 +152,8 @@ fn run_with(
     }
     let is_lock = op.kind == OpKind::Remove && op.path.ends_with(".lock");
     // A configuration that cannot be read or stored is a warning: the log is served.
-    let cause = std::io::Error::from_raw_os_error(errno).to_string();
-    let cause = cause.split(" (").next().unwrap();
     world.note_failed_tasks();
-    surfaced |= world
-        .warnings
-        .iter()
-        .any(|text| text.contains(cause) && text.contains(&*op.path.to_string_lossy()));
+    surfaced |= warns_of(&world.warnings, op, errno);
     // The offset and time indexes are derived from the log, so an unreadable one must fail no step.
     let extension = op.path.extension().unwrap_or_default();
     let is_index = extension == "index" || extension == "timeindex";
@@ -189,6 +184,16 @@ fn check_error(error: &Error, op: &Op, errno: i32) -> Checked {
         Some(path) if path.starts_with("/") => Ok(()),
         path => Err(format!("the error names {path:?}")),
     }
+}
+
+/// Whether one of `warnings` names the file of `op` and the cause of its failure.
+fn warns_of(warnings: &[String], op: &Op, errno: i32) -> bool {
+    let cause = std::io::Error::from_raw_os_error(errno).to_string();
+    let cause = cause.split(" (").next().unwrap();
+    let path = op.path.to_string_lossy();
+    warnings
+        .iter()
+        .any(|text| text.contains(cause) && text.contains(&*path))
 }
 
 #[test]

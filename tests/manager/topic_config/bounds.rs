@@ -312,7 +312,7 @@ fn a_compacted_log_stays_near_its_live_data() {
     let config = "topic.t.cleanup.policy=compact";
     for keys in [3, 300, 1200] {
         let machine = Machine::new();
-        let mut manager = machine.open(&config);
+        let mut manager = machine.open(config);
         let mut live = HashMap::new();
         for _ in 0..10 {
             let log = t0(&manager);
@@ -446,9 +446,7 @@ fn a_stated_key_wins() {
     assert_eq!(segments(&log).len(), 1);
 
     let machine = Machine::new();
-    let manager = machine.open(&format!(
-        "topic.t.retention.bytes=1000 klog.retention.on.roll=false"
-    ));
+    let manager = machine.open("topic.t.retention.bytes=1000 klog.retention.on.roll=false");
     let log = t0(&manager);
     (0..20).for_each(|_| machine.add(&log, "k", 300_000));
     assert_eq!(left(&log), 20);

@@ -146,7 +146,9 @@ fn the_default_interval_grows_with_the_active_logs_up_to_30_seconds() {
         let logs: Vec<_> = (0..count)
             .map(|number| log(&manager, &format!("t-{number}")))
             .collect();
-        logs.iter().for_each(|log| fill(log, 1));
+        for log in &logs {
+            fill(log, 1);
+        }
         let mut waited_ms = 0;
         while logs.iter().any(|log| log.recovery_point() == Offset(0)) {
             machine.clock.advance(500);

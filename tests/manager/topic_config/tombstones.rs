@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use klog::log::{Cursor, CursorOptions, Log, WriteDurability};
 use klog::manager::{Access, CleanOptions, Manager, ManagerOptions, OffsetReset, Roll, WriteBatch};
-use klog::{ErrorKind, Offset, Result};
+use klog::{ConfigSet, ErrorKind, Offset, Result};
 
 use super::DAY;
 use crate::support::engine::{Home, t0};
@@ -252,4 +252,40 @@ fn follow(
         commit(manager, "cache", cursor.position().0);
     }
     Ok(())
+}
+
+#[test]
+fn a_commit_that_lags_behind_the_cursor_does_not_hide_the_removal() {
+    let home = home();
+    let manager = with_tombstone(&home);
+    let mut cursor = resume(&manager, "slow").unwrap();
+    while !cursor.next_records(100).unwrap().is_empty() {}
+    expire_tombstones(&home, &manager);
+    home.clock.advance(DAY);
+    cursor.next_records(100).unwrap();
+    commit(&manager, "slow", 1);
+    drop(cursor);
+    assert_missed(resume(&manager, "slow"));
+    assert_eq!(resume(&manager, "slow").unwrap().position(), Offset(1));
+}
+
+#[test]
+fn a_consumer_need_not_know_the_policy_of_its_owners_manager() {
+    let home = Home::new()
+        .with_klog_defaults()
+        .set_broker("log.cleanup.policy", "compact");
+    let owner = with_tombstone(&home);
+    t0(&owner).flush().unwrap();
+    let options = ManagerOptions {
+        config: Arc::new(ConfigSet::broker().resolve().unwrap()),
+        ..home.options()
+    };
+    let consumer = Manager::open_consumer(options).unwrap();
+    let mut cursor = resume(&consumer, "slow").unwrap();
+    assert_eq!(cursor.next_records(1).unwrap().len(), 1);
+    expire_tombstones(&home, &owner);
+    home.clock.advance(DAY);
+    drop(cursor);
+    commit(&consumer, "slow", 1);
+    assert_missed(resume(&consumer, "slow"));
 }

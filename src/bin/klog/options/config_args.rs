@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use klog::config::{ConfigSet, Purpose, Resolved};
 use klog::error::{Error, ErrorKind};
+use klog::io::RealFs;
 use klog::log::{Finding, FindingKind};
+use klog::store::admin;
 use klog::types::TopicPartition;
 
 use super::args::{BrokerArgs, ConfigArgs, DirArgs};
@@ -54,8 +56,10 @@ pub(crate) fn resolve_for_append(
         .map_err(Failure::Usage)?;
     let (set, files) = read(set, &args.config, Some(named))?;
     let broker = &finish(&set)?.broker;
-    // Without these keys nothing is deleted from a broker's partitions, so the properties of another node do no harm.
-    let other_node = if broker.retention_on_roll == Some(true) || broker.dir_max_bytes.is_some() {
+    // Without a limit or this key nothing is deleted from a broker's partitions, so the properties of another node do no harm.
+    let has_limit = broker.dir_max_bytes.is_some()
+        || matches!(admin::stored_limit(&RealFs, &args.dir), Ok(Some(_)));
+    let other_node = if broker.retention_on_roll == Some(true) || has_limit {
         OtherNode::Refuse
     } else {
         OtherNode::Warn
