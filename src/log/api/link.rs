@@ -89,7 +89,7 @@ pub(crate) struct Link {
     /// Whether the log has reported an append of expired records.
     has_reported_expired: AtomicBool,
     /// Allocated at its first use, because most logs never need it.
-    removals: OnceBox<Mutex<Removals>>,
+    removals: OnceBox<Removals>,
     /// The last write that found no space.
     refused: Mutex<Option<Box<Refused>>>,
 }
@@ -104,11 +104,11 @@ impl Log {
         refused.as_deref().cloned().unwrap_or_default()
     }
 
-    pub(super) fn removals(&self) -> &Mutex<Removals> {
+    pub(super) fn removals(&self) -> &Removals {
         self.link.removals.get_or_init(Box::default)
     }
 
-    pub(super) fn known_removals(&self) -> Option<&Mutex<Removals>> {
+    pub(super) fn known_removals(&self) -> Option<&Removals> {
         self.link.removals.get()
     }
 

@@ -18,7 +18,10 @@ use crate::types::{Offset, TimestampMs};
 
 /// What this process knows of the removals in a log.
 #[derive(Debug, Default)]
-pub(super) struct Removals {
+pub(super) struct Removals(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
     latest: Option<RemovedTombstones>,
     /// For each group that has resumed, the latest removal that its cursor has checked.
     checked: SortedMap<String, Option<RemovedTombstones>>,
@@ -44,7 +47,7 @@ impl Log {
 
     pub(crate) fn remember_removed_tombstones(&self, removed: Option<RemovedTombstones>) {
         let Some(removed) = removed else { return };
-        let mut removals = self.removals().lock();
+        let mut removals = self.removals().0.lock();
         // A reader of the file may have been overtaken by the cleaner.
         if removals
             .latest
@@ -56,15 +59,16 @@ impl Log {
 
     /// Records that `group` has checked its position against `removed`.
     pub(crate) fn note_checked_tombstones(&self, group: &str, removed: Option<RemovedTombstones>) {
-        let mut removals = self.removals().lock();
+        let mut removals = self.removals().0.lock();
         removals.checked.insert(group.to_owned(), removed);
     }
 
     /// The time for a commit of `position` by `group`.
     pub(crate) fn commit_time(&self, group: &str, position: Offset) -> TimestampMs {
-        let Some(removals) = self.known_removals().map(Mutex::lock) else {
+        let Some(removals) = self.known_removals() else {
             return self.now();
         };
+        let removals = removals.0.lock();
         let Some(latest) = removals.latest else {
             return self.now();
         };

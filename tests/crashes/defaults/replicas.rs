@@ -39,7 +39,8 @@ fn is_held(crashed: &Machine, committed: i64) -> bool {
 
 /// A replica with flushed records beyond its high watermark, which is returned too.
 fn lagging(random: &mut Random, machine: &Machine) -> (Manager, i64) {
-    let manager = machine.open(random.pick(&["", "t:internal.segment.bytes=300"]));
+    let config: &str = random.pick::<&str>(&["", "t:internal.segment.bytes=300"]);
+    let manager = machine.open(config);
     let (log, committed) = (replica(&manager), below(random, 4));
     fill(&log, committed + 1 + below(random, 4));
     log.set_high_watermark(Offset(committed)).unwrap();
