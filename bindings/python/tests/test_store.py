@@ -3,6 +3,7 @@ import os
 import re
 import sys
 import threading
+import time
 from datetime import datetime, timedelta, timezone
 from types import MappingProxyType
 
@@ -100,8 +101,14 @@ def test_a_failed_update_stores_nothing_and_reruns_if_its_gets_are_outdated(stor
 
     with pytest.raises(KeyError, match="b'1'"):
         store.update(fail)
+
+    def outdate(tx):
+        # Without the pause, the limit of 100 runs may come before the timeout.
+        time.sleep(0.001)
+        table.send(tx.get(table, "tea"), key="tea")
+
     with pytest.raises(klog.TimedOutError):
-        store.update(lambda tx: table.send(tx.get(table, "tea"), key="tea"), timeout=0.02)
+        store.update(outdate, timeout=0.02)
     assert values(jobs) == []
 
 

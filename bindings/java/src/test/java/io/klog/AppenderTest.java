@@ -176,7 +176,7 @@ class AppenderTest {
     @Test
     void aCloseAppendsAndADiscardDrops() throws Exception {
         Appender kept = log.appender(null);
-        Appender dropped = log.appender(null);
+        Appender dropped = log.appender(new AppenderOptions().linger(Duration.ofHours(1)));
         Appender left = log.appender(null);
         kept.add(of("a"));
         CompletableFuture<AppendResult> told = kept.append(of("b"));
