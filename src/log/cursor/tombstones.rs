@@ -8,6 +8,9 @@ use crate::types::Offset;
 /// What a cursor knows of the removals in its log.
 pub(super) struct TombstoneWatch {
     group: String,
+    /// The latest removal, while the group has not been checked against it. That waits for as long as the cursor is beyond the
+    /// tombstones, because the group may still seek or commit below them.
+    unchecked: Option<RemovedTombstones>,
     known: Option<RemovedTombstones>,
     /// [`Cursor::changes`] before `known` was read. A removal is stored before it changes those.
     changes: (u64, u64),
@@ -19,16 +22,12 @@ impl Cursor {
         if !self.log.reports_removed_tombstones() {
             return Ok(None);
         }
-        let known = self.renew_watch(group)?;
-        self.log.note_checked_tombstones(group, known);
-        Ok(known)
-    }
-
-    fn renew_watch(&mut self, group: &str) -> Result<Option<RemovedTombstones>> {
         let changes = self.changes();
         let known = self.log.read_removed_tombstones()?;
+        self.log.note_checked_tombstones(group, known);
         self.tombstones = Some(Box::new(TombstoneWatch {
             group: group.to_owned(),
+            unchecked: None,
             known,
             changes,
         }));
@@ -48,21 +47,25 @@ impl Cursor {
     /// Fails if tombstones at or after `position` were removed since the last check. It does so even if the buffer still has them,
     /// because the cursor may be closed before it returns them.
     pub(super) fn check_tombstones(&mut self, position: Offset) -> Result<()> {
-        let Some(watch) = &self.tombstones else {
+        let changes = self.changes();
+        let Some(watch) = &mut self.tombstones else {
             return Ok(());
         };
-        if watch.changes == self.changes() {
-            return Ok(());
+        if watch.changes != changes {
+            let latest = self.log.read_removed_tombstones()?;
+            if latest != watch.known {
+                watch.unchecked = latest;
+            }
+            (watch.known, watch.changes) = (latest, changes);
         }
-        let (group, known) = (watch.group.clone(), watch.known);
-        let Some(removed) = self.renew_watch(&group)?.filter(|now| Some(*now) != known) else {
+        let Some(removed) = watch
+            .unchecked
+            .take_if(|removed| position <= removed.last_offset)
+        else {
             return Ok(());
         };
-        if position > removed.last_offset {
-            // The cursor has read the tombstones. But the group may still commit below them, and must then fail when it resumes.
-            return Ok(());
-        }
-        self.log.note_checked_tombstones(&group, Some(removed));
+        self.log
+            .note_checked_tombstones(&watch.group, Some(removed));
         self.log
             .missed_tombstones(removed, position)
             .map_or(Ok(()), Err)

@@ -148,11 +148,11 @@ impl Groups {
         if let Some(offset) = offset.filter(|_| stored < Offset::ZERO || stored > end) {
             return Err(out_of_range(log, group, offset));
         }
-        if log.config().is_compacted_by_owner && log.reports_removed_tombstones() {
-            // The commit's time depends on the owner's latest removal.
-            log.read_removed_tombstones()?;
-        }
         self.with_file(consumer, claim, log, group, |file| {
+            // The commit's time depends on the owner's latest removal of tombstones, which replaces a file.
+            if log.reports_removed_tombstones() && !file.is_unchanged(log.watch_files(AsOf::Now)) {
+                log.read_removed_tombstones()?;
+            }
             // This commit must precede a Kafka client's, even if the broker's clock was ahead.
             let earliest = self.store.lock().foreign_commit_time(log, group);
             let time = log

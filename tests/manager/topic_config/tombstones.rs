@@ -289,3 +289,16 @@ fn a_consumer_need_not_know_the_policy_of_its_owners_manager() {
     commit(&consumer, "slow", 1);
     assert_missed(resume(&consumer, "slow"));
 }
+
+#[test]
+fn a_cursor_that_seeks_back_below_a_removal_fails_once() {
+    let home = home();
+    let manager = with_tombstone(&home);
+    let mut cursor = resume(&manager, "slow").unwrap();
+    while !cursor.next_records(100).unwrap().is_empty() {}
+    expire_tombstones(&home, &manager);
+    cursor.next_records(100).unwrap();
+    cursor.seek(Offset(1));
+    assert_missed(cursor.next_records(100));
+    assert!(!cursor.next_records(100).unwrap().is_empty());
+}
