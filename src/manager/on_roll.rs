@@ -151,6 +151,15 @@ impl OnRoll {
         }
     }
 
+    fn tidy_after_roll(&self, log: &Log) {
+        self.limit_snapshots(log);
+        let config = log.config();
+        if config.rules.has_prompt_upkeep && config.cleanup_policy.compact {
+            self.cleaning.request_turn();
+        }
+        self.sweep.after_roll();
+    }
+
     /// Each segment has a snapshot of all producers. With thousands of those, the snapshots would outweigh small segments.
     fn limit_snapshots(&self, log: &Log) {
         if self.follows_rule_of(log)
@@ -232,23 +241,16 @@ impl LogListener for OnRoll {
 
     fn rolled(&self, log: &Log) {
         self.keep_limits(log);
-        self.limit_snapshots(log);
-        let config = log.config();
-        if config.rules.has_prompt_upkeep && config.cleanup_policy.compact {
-            self.cleaning.request_turn();
-        }
-        self.sweep.after_roll();
+        self.tidy_after_roll(log);
     }
 
-    /// A program that rolls usually runs retention or compaction next, and reads the result. So the threads are not woken to do
-    /// that first. Their next pass keeps the limits if the program does not.
+    /// A program that rolls often runs retention next, and reads the result. So the thread is not woken to do that first. Its next
+    /// pass keeps the limits if the program does not.
     fn rolled_by_program(&self, log: &Log) {
-        if self.cleaning.has_threads() && !log.config().needs_retention_at(log.size_bytes()) {
-            self.limit_snapshots(log);
-            self.sweep.after_roll();
-        } else {
-            self.rolled(log);
+        if !self.cleaning.has_threads() || log.config().needs_retention_at(log.size_bytes()) {
+            self.keep_limits(log);
         }
+        self.tidy_after_roll(log);
     }
 
     fn free_space(&self, error: Error, need: Need<'_>) -> Result<Rank> {

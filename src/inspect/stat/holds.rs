@@ -87,7 +87,7 @@ fn cleaning_state(
         };
         let text = if state == Cleaning::ActiveOnly && config.rules.derives_roll_size {
             format!(
-                "nothing is dirty below the active segment at {active}, which is never cleaned: it rolls as the log grows, or after {} ms; `klog clean --roll` compacts it now",
+                "nothing is dirty below the active segment at {active}, which is never cleaned: it rolls as the log grows, or after {} ms, the lower of segment.ms and max.compaction.lag.ms; `klog clean --roll` compacts it now",
                 config.max_segment_ms()
             )
         } else if state == Cleaning::ActiveOnly {

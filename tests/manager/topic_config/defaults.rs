@@ -199,3 +199,21 @@ fn a_programs_roll_leaves_retention_to_its_next_call() {
     assert_eq!(left(&log), 0);
     manager.close().unwrap();
 }
+
+#[test]
+fn a_programs_roll_starts_compaction() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = ConfigSet::broker();
+    config.set("log.cleaner.backoff.ms", "3600000").unwrap();
+    config.set_topic("t", "cleanup.policy", "compact").unwrap();
+    let manager = Application::open(dir.path(), &config).unwrap();
+    let log = t0(&manager);
+    for _ in 0..2 {
+        for _ in 0..10 {
+            log.append_one(Some(b"k"), Some(&vec![0; 10_000])).unwrap();
+        }
+        log.roll().unwrap();
+        eventually(|| log.size_bytes() < 20_000);
+    }
+    manager.close().unwrap();
+}
