@@ -88,9 +88,6 @@ impl Resolved {
         }
         let mut config = LogConfig::read(&Values::of(&stated), settings.overrides.clone());
         config.stated = stated;
-        let owners_policy = Values::of(&safeguards(facts)).read(&CLEANUP_POLICY);
-        config.is_compacted_by_owner =
-            config.cleanup_policy.compact || CleanupPolicy::from_words(&owners_policy).compact;
         config.contradicted_policy = contradicted_policy(facts, &config).map(Box::new);
         config.tiered = match facts.provenance {
             Provenance::Broker(overrides, _) => overrides.values.read(&REMOTE_STORAGE_ENABLE),
@@ -159,8 +156,16 @@ impl Resolved {
             };
             stated.push((row.name, value.clone(), source));
         }
-        if self.purpose() != Purpose::Program && !facts.provenance.is_brokers() {
-            stated.extend(safeguards(facts));
+        if let Some(stored) = facts.stored
+            && self.purpose() != Purpose::Program
+            && !facts.provenance.is_brokers()
+        {
+            stated.extend(
+                stored
+                    .manager_keys
+                    .values
+                    .stated_by(ConfigSource::StaticBroker),
+            );
         }
         if let Provenance::Broker(_, dynamic) = facts.provenance {
             stated.extend(dynamic.broker.stated_by(ConfigSource::DynamicBroker));
@@ -307,17 +312,6 @@ impl Resolved {
             _ => self.manages_all(),
         };
         (!applies).then_some(Suspension::NotStated)
-    }
-}
-
-/// The keys of the last owner's manager that the topic has stored.
-fn safeguards(facts: &LogFacts<'_>) -> Stated {
-    match facts.stored {
-        Some(stored) => stored
-            .safeguards
-            .values
-            .stated_by(ConfigSource::StaticBroker),
-        None => Stated::new(),
     }
 }
 

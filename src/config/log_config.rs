@@ -116,8 +116,6 @@ pub struct LogConfig {
     pub(crate) fills_for_syncs: bool,
     /// Whether appends are synced in the background although `flush.ms` is not stated. `log/dir/sync_requests.rs` has the interval.
     pub(crate) has_default_flush: bool,
-    /// Whether the log's owner compacts it. The manager of another process may lack the key that says so.
-    pub(crate) is_compacted_by_owner: bool,
     /// `klog.append.mmap`.
     pub(crate) maps_appends: bool,
     pub(crate) declared: Option<Declared>,
@@ -254,7 +252,6 @@ impl LogConfig {
             grown_roll_bytes_max: 0,
             fills_for_syncs: values.read(&keys::PREALLOCATE) || !values.has(&keys::PREALLOCATE),
             has_default_flush: false,
-            is_compacted_by_owner: false,
             maps_appends: false,
             declared: None,
             rules: LogRules::default(),

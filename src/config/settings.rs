@@ -7,10 +7,7 @@ use super::choices::CleanupPolicy;
 use super::key::{Key, Scope};
 use super::kind::Declared;
 use super::log_config::TopicOverrides;
-use super::topic_keys::{
-    CLEANUP_POLICY, DELETE_RETENTION_MS, MIN_COMPACTION_LAG_MS, ON_FULL, RETENTION_BYTES,
-    RETENTION_GROUPS, RETENTION_MS,
-};
+use super::topic_keys::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_GROUPS, RETENTION_MS};
 use super::value::Value;
 use super::value::parse_recorded;
 use super::values::{Values, find};
@@ -28,27 +25,20 @@ pub(crate) struct TopicSettings {
     pub(crate) declared: Option<Declared>,
     /// The groups of a declared topic other than a queue, whose groups are in `klog.retention.groups`. They hold no records.
     pub(crate) store_groups: Vec<String>,
-    /// The [`TopicDefaults::safeguards`] of the program that last owned the topic. A command applies the stored limits without
-    /// that program's configuration, and would otherwise delete records that these keys keep.
-    pub(crate) safeguards: TopicOverrides,
+    /// The [`TopicDefaults::for_commands`] of the program that last opened the topic. A command applies the stored limits without
+    /// that program's configuration, and would otherwise delete records that its policy or other keys keep.
+    pub(crate) manager_keys: TopicOverrides,
 }
 
 impl TopicDefaults {
-    /// The stated keys that decide which records a limit may delete.
-    pub(crate) fn safeguards(&self) -> TopicOverrides {
-        let mut safeguards = TopicOverrides::default();
-        for key in [
-            &CLEANUP_POLICY.def,
-            &DELETE_RETENTION_MS.def,
-            &MIN_COMPACTION_LAG_MS.def,
-            &ON_FULL.def,
-            &RETENTION_GROUPS.def,
-        ] {
-            if let Some(value) = self.0.get(key.name) {
-                safeguards.values.set(key, value.clone());
-            }
+    /// The keys that commands inherit: all but the limits, because a command deletes only by a limit that it or the topic states.
+    pub(crate) fn for_commands(&self) -> TopicOverrides {
+        let mut keys = TopicOverrides::default();
+        keys.values.overlay(&self.0);
+        for limit in LIMITS {
+            keys.values.remove(limit.def.name);
         }
-        safeguards
+        keys
     }
 }
 

@@ -16,7 +16,7 @@ pub(crate) const NEW_FILE: &str = "klog.properties.new";
 
 const VERSION: &str = "1";
 const OVERRIDE: &str = "override.";
-const SAFEGUARD: &str = "manager.";
+const MANAGER_KEY: &str = "manager.";
 
 /// The content of the file.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -96,7 +96,7 @@ pub(crate) fn write(properties: &LogProperties) -> Vec<u8> {
         }
         for (prefix, set) in [
             (OVERRIDE, &settings.overrides),
-            (SAFEGUARD, &settings.safeguards),
+            (MANAGER_KEY, &settings.manager_keys),
         ] {
             let line = |key| Some(format!("{prefix}{key}={}", escape(&set.get(key)?)));
             lines.extend(set.keys().filter_map(line));
@@ -182,7 +182,7 @@ pub(crate) fn parse(content: &[u8]) -> Result<LogProperties> {
     }
     for (prefix, set) in [
         (OVERRIDE, &mut settings.overrides),
-        (SAFEGUARD, &mut settings.safeguards),
+        (MANAGER_KEY, &mut settings.manager_keys),
     ] {
         for line in &lines {
             if let Some(key) = line.key.strip_prefix(prefix)

@@ -146,6 +146,7 @@ impl Manager {
 
     /// Records that the program has opened a log and that its configuration is applied.
     pub(crate) fn log_opened(&self, log: &Log) {
+        self.topics.store_manager_keys(&log.partition().topic);
         self.reclaim.on_roll().opened(log);
     }
 

@@ -294,6 +294,11 @@ fn commands_keep_the_records_that_a_key_of_the_programs_manager_keeps() {
     assert_eq!(records("append t-0 --template %k"), "old\n");
     assert_eq!(records("retain t-0"), "old\n");
 
+    // A program that does not open the topic leaves its keys alone.
+    let other = Manager::open_dir(&home.dir).unwrap();
+    other.abandon();
+    assert_eq!(records("append t-0 --template %k"), "old\n");
+
     // The key may change while the program runs.
     let manager = home.open();
     let mut change = ConfigSet::broker();

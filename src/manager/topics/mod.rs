@@ -142,18 +142,18 @@ impl Topics {
                 _ => TopicSettings::of(overrides),
             };
         }
-        settings.safeguards = self.safeguards(topic).unwrap_or_default();
+        settings.manager_keys = self.manager_keys(topic).unwrap_or_default();
         settings
     }
 
     /// The keys of this manager that `topic` must store. Only a program that owns plain logs has any.
-    fn safeguards(&self, topic: &str) -> Option<TopicOverrides> {
+    fn manager_keys(&self, topic: &str) -> Option<TopicOverrides> {
         let config = self.config();
         let stores_them = self.context.access() == Access::Own
             && config.purpose() == Purpose::Program
             && !config.broker.is_stores()
             && topic != OFFSETS_TOPIC;
-        stores_them.then(|| config.topic_defaults.safeguards())
+        stores_them.then(|| config.topic_defaults.for_commands())
     }
 
     /// Publishes the warnings of the overrides that a program has passed for `topic`.
@@ -254,10 +254,6 @@ impl Topics {
 
     /// Brings the log's `klog.properties` up to date.
     fn store_settings(&self, topics: &mut StoredTopics, log: &Log) -> Result<()> {
-        let topic = &log.partition().topic;
-        if let Some(safeguards) = self.safeguards(topic) {
-            topics.set_safeguards(topic, safeguards)?;
-        }
         let update = topics.take_update(log.partition());
         let Some(content) = update.filter(|_| self.context.access() == Access::Own) else {
             return Ok(());

@@ -28,10 +28,12 @@ impl Topics {
             self.config.store(Arc::clone(&after));
             self.cleaning.set_rate(&after.broker);
             self.apply_config(topics, logs.values());
-            if after.topic_defaults.safeguards() != before.topic_defaults.safeguards() {
-                for log in logs.values() {
-                    // The log's next flush tries again, and returns the error.
-                    let _ = self.store_settings(topics, log);
+            let stored_before = before.topic_defaults.for_commands();
+            for topic in logs.values().map(|log| &log.partition().topic) {
+                // Another program may have opened the topic last.
+                let known = topics.get_mut(topic);
+                if known.is_some_and(|known| known.settings().manager_keys == stored_before) {
+                    self.restate_manager_keys(topics, logs, topic);
                 }
             }
             let expiration_ms = after.broker.producer_id_expiration_ms;
@@ -42,6 +44,34 @@ impl Topics {
             }
             Ok(())
         })
+    }
+
+    /// Stores this manager's keys in a topic that the program has opened.
+    pub(crate) fn store_manager_keys(&self, topic: &str) {
+        let Some(keys) = self.manager_keys(topic) else {
+            return;
+        };
+        let changed = self.stored.lock().with_manager_keys(topic, keys);
+        if changed.is_some() {
+            // This fails only if the manager is closing.
+            let _ = self.reconfigure(Some(topic), |topics, logs| {
+                self.restate_manager_keys(topics, logs, topic);
+                Ok(())
+            });
+        }
+    }
+
+    /// A failure must not fail the caller, which may need the log to free space. The log's next flush tries again, and returns it.
+    fn restate_manager_keys(&self, topics: &mut StoredTopics, logs: &Logs, topic: &str) {
+        let keys = self.manager_keys(topic);
+        if let Some(settings) = keys.and_then(|keys| topics.with_manager_keys(topic, keys))
+            && let Some(known) = topics.get_mut(topic)
+            && known.restate(settings).is_ok()
+        {
+            for log in partitions_of(logs, topic) {
+                let _ = self.store_settings(topics, log);
+            }
+        }
     }
 
     pub(crate) fn set_topic_config(&self, topic: &str, overrides: &TopicOverrides) -> Result<()> {

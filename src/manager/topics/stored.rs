@@ -383,23 +383,30 @@ impl StoredTopics {
         }
     }
 
-    /// Replaces the safeguards of a topic, in memory. A topic without intact settings gets none.
-    pub(super) fn set_safeguards(&mut self, name: &str, safeguards: TopicOverrides) -> Result<()> {
-        let Some(topic) = self.get_mut(name) else {
-            return Ok(());
-        };
-        let mut settings = topic.settings();
-        if settings.safeguards == safeguards {
-            return Ok(());
+    /// The settings that a topic needs in order to hold `keys` as its manager's. `None` if it has them, or has no intact settings.
+    pub(super) fn with_manager_keys(
+        &self,
+        name: &str,
+        keys: TopicOverrides,
+    ) -> Option<TopicSettings> {
+        let topic = self.by_name.get(name)?;
+        let stored = topic
+            .stored
+            .as_ref()
+            .map(|stored| &stored.settings.manager_keys);
+        if stored.map_or(keys.is_empty(), |stored| *stored == keys) {
+            return None;
         }
         let is_klogs =
-            topic.stored.is_some() || topic.members.values().any(|member| member.log_id.is_some());
+            stored.is_some() || topic.members.values().any(|member| member.log_id.is_some());
         let is_intact = |member: &Member| !matches!(member.file, FileState::Unreadable(_));
         if !is_klogs || topic.is_lost() || !topic.members.values().all(is_intact) {
-            return Ok(());
+            return None;
         }
-        settings.safeguards = safeguards;
-        topic.restate(settings)
+        Some(TopicSettings {
+            manager_keys: keys,
+            ..topic.settings()
+        })
     }
 
     fn member(&self, partition: &TopicPartition) -> Option<(&Topic, &Member)> {
