@@ -41,7 +41,8 @@ class AppenderTest {
 
     @BeforeEach
     void open() {
-        manager = KlogManager.open(dir);
+        // Without a thread, the calls alone decide when records are appended.
+        manager = KlogManager.open(new KlogManagerOptions(dir).background(false));
         log = manager.logOrCreate("a", 0);
     }
 
@@ -176,7 +177,7 @@ class AppenderTest {
     @Test
     void aCloseAppendsAndADiscardDrops() throws Exception {
         Appender kept = log.appender(null);
-        Appender dropped = log.appender(new AppenderOptions().linger(Duration.ofHours(1)));
+        Appender dropped = log.appender(null);
         Appender left = log.appender(null);
         kept.add(of("a"));
         CompletableFuture<AppendResult> told = kept.append(of("b"));
