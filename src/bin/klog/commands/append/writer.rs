@@ -171,6 +171,8 @@ impl Sink<'_> {
 pub(super) struct Writer<'a> {
     sink: Sink<'a>,
     args: &'a AppendArgs,
+    /// The size of `--batch-bytes`, or the largest batch that the log accepts.
+    batch_bytes: usize,
     builder: BatchBuilder,
     /// Of the batch that is collected.
     batch: Option<Batch>,
@@ -193,8 +195,15 @@ struct Batch {
 
 impl<'a> Writer<'a> {
     pub(super) fn new(sink: Sink<'a>, args: &'a AppendArgs) -> Self {
+        let batch_bytes = match &sink {
+            Sink::Log(upkeep) => args
+                .batch_bytes
+                .min(upkeep.log.config().max_message_bytes as usize),
+            Sink::Store(_) => args.batch_bytes,
+        };
         Self {
             sink,
+            batch_bytes,
             only_deletes: true,
             args,
             builder: BatchBuilder::new(),
@@ -252,7 +261,6 @@ impl<'a> Writer<'a> {
             let delta = offset.checked_sub(batch.base_offset);
             let is_near = !keep || delta.is_some_and(|delta| i32::try_from(delta).is_ok());
             let room = self
-                .args
                 .batch_bytes
                 .saturating_sub(self.builder.uncompressed_bytes());
             is_near
