@@ -295,14 +295,20 @@ fn commands_keep_the_records_that_a_key_of_the_programs_manager_keeps() {
     assert_eq!(records("retain t-0"), "old\n");
 
     // A program that does not open the topic leaves its keys alone.
+    let other = Home::at(&home.dir)
+        .set_broker("log.cleanup.policy", "compact")
+        .open();
+    let mut change = ConfigSet::broker();
+    change.set("log.cleanup.policy", "delete").unwrap();
+    other.set_config(&change).unwrap();
+    other.abandon();
     let other = Manager::open_dir(&home.dir).unwrap();
     other.abandon();
     assert_eq!(records("append t-0 --template %k"), "old\n");
 
     // The key may change while the program runs.
     let manager = home.open();
-    let mut change = ConfigSet::broker();
-    change.set("log.cleanup.policy", "delete").unwrap();
+    t0(&manager);
     manager.set_config(&change).unwrap();
     manager.abandon();
     assert_eq!(records("append t-0 --template %k"), "");
@@ -323,4 +329,16 @@ fn the_manifest_reports_no_loss_of_segments_in_remote_storage() {
     assert_ne!(run(&home, "verify").code, 0);
     fs::create_dir(home.dir.join("remote-log-index-cache")).unwrap();
     assert_eq!(run(&home, "verify").code, 0);
+}
+
+#[test]
+fn append_fills_batches_only_up_to_the_topics_limit() {
+    let shell = Shell::on("kafka-4.4.0-broker");
+    shell.run(
+        "seq 5000 | klog append app t-0 --create --template %v --config max.message.bytes=500",
+    );
+    assert_eq!(
+        shell.run("klog cat app t-0 --template %v").lines().count(),
+        5000
+    );
 }

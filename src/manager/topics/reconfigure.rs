@@ -28,13 +28,8 @@ impl Topics {
             self.config.store(Arc::clone(&after));
             self.cleaning.set_rate(&after.broker);
             self.apply_config(topics, logs.values());
-            let stored_before = before.topic_defaults.for_commands();
-            for topic in logs.values().map(|log| &log.partition().topic) {
-                // Another program may have opened the topic last.
-                let known = topics.get_mut(topic);
-                if known.is_some_and(|known| known.settings().manager_keys == stored_before) {
-                    self.restate_manager_keys(topics, logs, topic);
-                }
+            for log in logs.values() {
+                self.restate_manager_keys(topics, logs, &log.partition().topic);
             }
             let expiration_ms = after.broker.producer_id_expiration_ms;
             if expiration_ms != before.broker.producer_id_expiration_ms {
@@ -51,7 +46,13 @@ impl Topics {
         let Some(keys) = self.manager_keys(topic) else {
             return;
         };
-        let changed = self.stored.lock().with_manager_keys(topic, keys);
+        let changed = {
+            let mut topics = self.stored.lock();
+            if let Some(known) = topics.get_mut(topic) {
+                known.is_opened = true;
+            }
+            topics.with_manager_keys(topic, keys)
+        };
         if changed.is_some() {
             // This fails only if the manager is closing.
             let _ = self.reconfigure(Some(topic), |topics, logs| {

@@ -46,6 +46,8 @@ pub(super) struct Topic {
     stored: Option<StoredTopic>,
     /// Whether partitions hold different settings, and nothing says which are newer.
     has_conflict: bool,
+    /// Whether this program has opened one of its logs.
+    pub(super) is_opened: bool,
     members: SortedMap<i32, Member>,
     /// The last configuration resolved, which partitions share.
     shared: Option<Arc<LogConfig>>,
@@ -383,13 +385,14 @@ impl StoredTopics {
         }
     }
 
-    /// The settings that a topic needs in order to hold `keys` as its manager's. `None` if it has them, or has no intact settings.
+    /// The settings that a topic needs in order to hold `keys` as its manager's. `None` if it has them, if this program has not
+    /// opened it, or if it has no intact settings.
     pub(super) fn with_manager_keys(
         &self,
         name: &str,
         keys: TopicOverrides,
     ) -> Option<TopicSettings> {
-        let topic = self.by_name.get(name)?;
+        let topic = self.by_name.get(name).filter(|topic| topic.is_opened)?;
         let stored = topic
             .stored
             .as_ref()
