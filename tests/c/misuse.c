@@ -247,6 +247,8 @@ int main(int argc, char **argv) {
     EXPECT(KLOG_ERR_BUFFER_TOO_SMALL, klog_config_get(config, "log.segment.bytes", KLOG_NTS, NULL, 0, &needed, &err));
     EXPECT(KLOG_OK, klog_config_get(config, "log.segment.bytes", KLOG_NTS, buffer, needed, NULL, &err));
     options.config = config;
+    /* A forked child has no threads, so valgrind would report their memory as lost there. */
+    options.flags = KLOG_OPEN_NO_BACKGROUND;
     EXPECT(KLOG_OK, klog_manager_open(&options, &manager, &err));
     EXPECT(KLOG_OK, klog_config_close(config));
     EXPECT(KLOG_ERR_STALE_HANDLE, klog_config_close(config));

@@ -74,10 +74,8 @@ fn run_with(
         let ends: Vec<i64> = world.models.iter().map(|model| model.end).collect();
         let ops_before = world.disk.trace().len();
         let Err(error) = world.act(step) else {
-            // Opening and deleting work on a full disk.
             absorbed |= errno == libc::ENOSPC
-                && !matches!(op.kind, OpKind::Sync | OpKind::SyncDir)
-                && matches!(step, Step::Open | Step::Change(_, Change::DeleteRecords(_)))
+                && works_on_a_full_disk(step, op)
                 && (ops_before..world.disk.trace().len()).contains(&failing);
             // A write on a full disk removes the files that await their removal, and tries again.
             let trace = world.disk.trace();
@@ -106,7 +104,7 @@ fn run_with(
         let at = |problem: String| format!("step {i} {step:?} failed ({error:?}), then: {problem}");
         count(&counts.surfaced);
         surfaced = true;
-        check_error(&error, op, errno).map_err(at)?;
+        check_step_error(step, &error, op, errno).map_err(at)?;
         let ends_now: Vec<i64> = world.models.iter().map(|model| model.end).collect();
         // An append that was stored and then could not be synced is in the log, and the directory offline: whether the disk
         // has it nobody can say.
@@ -167,6 +165,28 @@ fn run_with(
     world
         .check_unchanged()
         .map_err(|e| format!("at the end: {e}"))
+}
+
+/// Opening and deleting work on a full disk. So does a truncation, which then overwrites the manifest in place.
+fn works_on_a_full_disk(step: &Step, op: &Op) -> bool {
+    match step {
+        _ if matches!(op.kind, OpKind::Sync | OpKind::SyncDir) => false,
+        Step::Open | Step::Change(_, Change::DeleteRecords(_)) => true,
+        Step::Change(_, change) if change.is_cut() => {
+            op.path.to_string_lossy().contains(crash::MANIFEST)
+        }
+        _ => false,
+    }
+}
+
+/// A close and an append may run retention first. If that takes the directory offline, the call fails with DIR_OFFLINE and names the cause.
+fn check_step_error(step: &Step, error: &Error, op: &Op, errno: i32) -> Checked {
+    let runs_retention = matches!(step, Step::Close | Step::Change(_, Change::Append { .. }));
+    let is_offline = error.kind() == ErrorKind::DirOffline;
+    if runs_retention && is_offline && warns_of(&[error.to_string()], op, errno) {
+        return Ok(());
+    }
+    check_error(error, op, errno)
 }
 
 /// A failure carries what the operating system said, and where.
