@@ -20,3 +20,4 @@ mod sample;
 mod shell;
 mod sweep;
 mod transactions;
+mod verdicts;

@@ -1,0 +1,144 @@
+//! What an open does about each kind of damage, under each policy.
+
+use std::fmt::Write;
+use std::fs;
+
+use klog::log::CursorOptions;
+use klog::manager::{CreateOptions, Manager};
+use klog::types::TopicPartition;
+
+use crate::support::engine::{Home, fill, t0};
+
+/// Three closed or active segments with ten batches of one record each, after a clean shutdown.
+fn written(policy: &str, is_replica: bool) -> Home {
+    let home = Home::new()
+        .with_klog_defaults()
+        .set("cleanup.policy", policy)
+        .set("min.compaction.lag.ms", 1_000_000);
+    let manager = home.open();
+    let options = CreateOptions {
+        is_watermark_manual: is_replica,
+        ..CreateOptions::default()
+    };
+    let log = manager
+        .get_or_create_log(&TopicPartition::new("t", 0), &options)
+        .unwrap();
+    for segment in 0..3 {
+        if segment > 0 {
+            log.roll().unwrap();
+        }
+        fill(&log, 10);
+    }
+    manager.close().unwrap();
+    home
+}
+
+/// The position of a batch in a segment, whose batches have one size.
+fn position(home: &Home, segment: &str, batch: usize) -> usize {
+    home.read(segment).len() / 10 * batch
+}
+
+fn crash(home: &Home, recovery_point: i64) {
+    home.forget_marker();
+    home.checkpoint("recovery-point-offset-checkpoint", recovery_point);
+}
+
+fn damage(home: &Home, kind: &str) {
+    match kind {
+        "torn write" => {
+            home.cut("20.log", position(home, "20.log", 9) + 30);
+            crash(home, 25);
+        }
+        "unsynced hole" => {
+            let mut bytes = home.read("20.log");
+            bytes[position(home, "20.log", 6)..position(home, "20.log", 8)].fill(0);
+            home.write("20.log", bytes);
+            crash(home, 25);
+        }
+        "flipped bit" => {
+            home.flip("20.log", position(home, "20.log", 3) - 2);
+            crash(home, 30);
+        }
+        "tail cut in batch" => home.cut("20.log", position(home, "20.log", 5) + 30),
+        "tail cut" => home.cut("20.log", position(home, "20.log", 5)),
+        "middle cut" => home.cut("10.log", position(home, "10.log", 5)),
+        "middle removed" => home.remove("10.log"),
+        "last removed" => home.remove("20.log"),
+        "oldest removed" | "oldest of table" => home.remove("0.log"),
+        "folder removed" => fs::remove_dir_all(home.dir.join("t-0")).unwrap(),
+        _ => panic!("unknown damage {kind}"),
+    }
+}
+
+/// `fails`, or the number of readable records and the log end offset. `!` marks a read that reports corruption.
+fn outcome(manager: &Manager) -> String {
+    if !manager.failed_logs().is_empty() {
+        return "fails".to_owned();
+    }
+    if manager.logs().is_empty() {
+        return "no log".to_owned();
+    }
+    let log = t0(manager);
+    let mut cursor = log.cursor(log.start_offset(), CursorOptions::default());
+    let (mut records, mut mark) = (0, "");
+    // A read-only log repeats the error at its end.
+    for _ in 0..100 {
+        match cursor.next_records(1000) {
+            Ok(read) => records += read.len(),
+            Err(_) => mark = "!",
+        }
+    }
+    format!("{records}/{}{mark}", log.end_offset())
+}
+
+fn open(kind: &str, opener: &str) -> String {
+    let policy = if kind == "oldest of table" {
+        "compact"
+    } else {
+        "delete"
+    };
+    let home = written(policy, opener == "replica");
+    damage(&home, kind);
+    let manager = match opener {
+        "default" => home.open(),
+        "reader" => home.follow(),
+        "kafka" => return outcome(&home.set_broker("klog.defaults", "kafka").open()),
+        "replica" => return outcome(&home.set_broker("klog.on.corruption", "salvage").open()),
+        stated => return outcome(&home.set_broker("klog.on.corruption", stated).open()),
+    };
+    outcome(&manager)
+}
+
+/// The first line names the openers. `replica` is a replica that is opened with `salvage`.
+const EXPECTED: &str = "\
+damage            | default | fail    | salvage | replica | truncate| kafka   | reader
+torn write        | 29/29   | 29/29   | 29/29   | 29/29   | 29/29   | 29/29   | 29/29
+unsynced hole     | 26/26   | fails   | 28/30   | 28/30   | 26/26   | 26/26   | 26/26!
+flipped bit       | 22/22   | fails   | 29/30   | 29/30   | 22/22   | 22/22   | 22/22!
+tail cut in batch | 25/25   | fails   | 25/30   | 25/30   | 25/25   | 25/25   | 25/25!
+tail cut          | 25/25   | 25/25   | 25/25   | 25/25   | 25/25   | 25/25   | 25/25
+middle cut        | 25/30   | 25/30   | 25/30   | 25/30   | 25/30   | 25/30   | 25/30
+middle removed    | 20/30   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30
+last removed      | 20/20   | 20/20   | 20/20   | 20/20   | 20/20   | 20/20   | 20/20
+oldest removed    | 20/30   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30
+oldest of table   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30
+folder removed    | no log  | no log  | no log  | no log  | no log  | no log  | no log
+";
+
+#[test]
+fn each_damage_has_its_result_under_each_policy() {
+    let cells = |line: &'static str| line.split('|').map(str::trim).collect::<Vec<_>>();
+    let rows: Vec<_> = EXPECTED.lines().map(cells).collect();
+    let mut wrong = String::new();
+    for row in &rows[1..] {
+        let found: Vec<_> = rows[0][1..]
+            .iter()
+            .map(|opener| open(row[0], opener))
+            .collect();
+        if found != row[1..] {
+            let found: Vec<_> = found.iter().map(|cell| format!("{cell:7}")).collect();
+            writeln!(wrong, "{:17} | {}", row[0], found.join(" | ").trim_end()).unwrap();
+        }
+    }
+    assert!(wrong.is_empty(), "these rows differ:\n{wrong}");
+}
