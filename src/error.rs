@@ -499,6 +499,12 @@ impl Error {
         self
     }
 
+    /// Puts "; advice" after the message.
+    pub(crate) fn advising(mut self, advice: &str) -> Self {
+        self.0.message = format!("{}; {advice}", self.0.message).into();
+        self
+    }
+
     /// Puts ": why" after the message.
     pub(crate) fn because(mut self, why: impl fmt::Display) -> Self {
         self.0.message = format!("{}: {why}", self.0.message).into();

@@ -133,6 +133,7 @@ pub(crate) fn open_log_on(
         progress: None,
         spare_threads: Arc::default(),
         new_name: None,
+        is_replica: false,
     };
     Arc::new(Log::open(place, &options).unwrap().0)
 }

@@ -250,7 +250,11 @@ fn store_manifest(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
     // The copy may have lost a segment itself, which the source has deleted since.
     wanted
         .segments
-        .retain(|base| layout.kept.binary_search(base).is_ok());
+        .retain(|base, _| layout.kept.binary_search(base).is_ok());
+    if !layout.is_unchanged() {
+        wanted.forget_sizes();
+    }
+    wanted.log_start = wanted.log_start.min(staged.copied.start);
     wanted.lost.clone_from(&staged.lost);
     // A killed copy may have unlisted them without a sync.
     let removes_segments = !layout.obsolete.is_empty() || !layout.beyond.is_empty();

@@ -24,7 +24,7 @@ use crate::inspect::{Selection, inventory};
 use crate::io::{EntryKind, FileSystem, ManualClock, ReadOnlyFs, exists};
 use crate::log::{
     CorruptionRules, Custody, DirHealth, Finding, FindingKind, LoadNotes, Log, Shared, Shutdown,
-    StrictRecovery, read_writer_history,
+    missing_tail,
 };
 use crate::manager::{BrokerView, StoredTopics, missing_logs, read_incomplete};
 use crate::segment::path_of;
@@ -329,9 +329,10 @@ fn load(
 ) -> Result<(Log, LoadNotes)> {
     let log_config = config_of(topics, &*view.files, &view.dir, partition, config)?;
     let mut broker = config.broker.clone();
-    broker.on_corruption = OnCorruption::Salvage;
-    let strict = StrictRecovery::Never;
-    let corruption = CorruptionRules::new(&broker, config.purpose(), Custody::ReadOnly, strict);
+    // The backup takes what is left of a log that has lost records, and reports the loss itself.
+    broker.state_on_corruption(OnCorruption::Truncate);
+    broker.reads_past_corruption = true;
+    let corruption = CorruptionRules::new(&broker, config.purpose(), Custody::ReadOnly);
     let clock = Arc::new(ManualClock::new(TimestampMs(0)));
     let shared = Shared::new(clock, &broker, corruption, false);
     let health = DirHealth::watched(view.dir.with_file_name(""), shared);
@@ -371,11 +372,11 @@ fn load(
 /// the log start offset up to date with retention.
 fn lost_ends(view: &View<'_>, log: &Log) -> Result<Option<Range<Offset>>> {
     let (facts, end) = (&view.facts, log.end_offset());
-    if let Some(flushed) = facts.recovery_point.filter(|point| *point > end)
-        && !read_writer_history(&*view.files, &view.dir)?.may_have_gap_until(flushed)
+    let flushed = facts.recovery_point.unwrap_or_default();
+    if let Some(lost) = missing_tail(&*view.files, &view.dir, end, log.start_offset(), flushed)?
         && !(facts.is_live && may_be_truncating(view, log)?)
     {
-        return Ok(Some(end..flushed));
+        return Ok(Some(lost));
     }
     let first = log.segments().as_slice().first().map(|s| s.base_offset());
     let start = facts

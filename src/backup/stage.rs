@@ -101,6 +101,7 @@ pub(super) fn loading(
         config: Arc::clone(config),
         producer_expiration_ms: i64::MAX,
         high_watermark: HighWatermark::FollowsEnd,
+        is_replica: false,
         progress: None,
         spare_threads: Arc::default(),
         new_name: None,
@@ -178,7 +179,7 @@ impl Run<'_> {
             target.discard(partition);
             return staged.map(|_| None);
         };
-        let loss = describe_losses(&staged.lost).map(|text| (FindingKind::Ignored, text));
+        let loss = describe_losses(&staged.lost).map(|text| (FindingKind::Failed, text));
         let notes = notes
             .notes
             .into_iter()

@@ -73,6 +73,8 @@ pub struct BrokerConfig {
     pub on_corruption: OnCorruption,
     /// Whether `klog.on.corruption` is stated. Otherwise the directory of a store is recovered as the store does.
     pub(crate) states_on_corruption: bool,
+    /// Whether a read-only log continues after a corrupt range, as with `salvage`, although no loss is accepted.
+    pub(crate) reads_past_corruption: bool,
     /// `klog.retention.on.roll`, if it is stated.
     pub retention_on_roll: Option<bool>,
     /// `klog.dir.max.bytes`; `None` is no limit.
@@ -192,6 +194,7 @@ impl BrokerConfig {
             index_cache_bytes: unsigned(values.read(&keys::INDEX_CACHE_BYTES)),
             read_mmap: values.read(&keys::READ_MMAP),
             append_mmap: values.read(&keys::APPEND_MMAP),
+            reads_past_corruption: false,
             states_on_corruption: values.has(&keys::ON_CORRUPTION),
             on_corruption: OnCorruption::from_name(&values.read(&keys::ON_CORRUPTION))
                 .unwrap_or_default(),
@@ -201,6 +204,19 @@ impl BrokerConfig {
     /// Whether a store runs the manager.
     pub(crate) fn is_stores(&self) -> bool {
         self.rules == ManagerRules::STORE
+    }
+
+    /// `klog.on.corruption`, unless each log has its default.
+    pub(crate) fn stated_on_corruption(&self) -> Option<OnCorruption> {
+        let is_stated = self.states_on_corruption || self.on_corruption != OnCorruption::default();
+        is_stated.then_some(self.on_corruption)
+    }
+
+    /// States `klog.on.corruption`, for a tool that needs one policy for all logs.
+    #[doc(hidden)]
+    pub fn state_on_corruption(&mut self, policy: OnCorruption) {
+        self.on_corruption = policy;
+        self.states_on_corruption = true;
     }
 
     /// Makes a tool that must not free space neither obey a directory's size limit nor change it.

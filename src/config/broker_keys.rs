@@ -233,9 +233,9 @@ keys! {
          or manage them with the topic defaults.").rule(Rule::OneOf(UnmanagedTopics::NAMES));
     VERIFY_ON_OPEN: bool = Key::boolean("klog.verify.on.open", false,
         "Whether every batch's checksum is verified after loading; corruption is reported, and nothing is truncated.");
-    ON_CORRUPTION: String = Key::string("klog.on.corruption", "truncate",
-        "What loading does at a corrupt batch: truncate the log there and save the intact batches that this removes, \
-         fail the partition unchanged, or salvage every intact batch. Unless it is stated, a store's partition fails.").rule(Rule::OneOf(OnCorruption::NAMES));
+    ON_CORRUPTION: String = Key::string("klog.on.corruption", "fail",
+        "What loading does if synced records are corrupt or missing: fail the partition unchanged, salvage every intact batch \
+         and the log end offset, or truncate as Kafka does. Unless it is stated, a broker's partitions and klog.defaults=kafka truncate.").rule(Rule::OneOf(OnCorruption::NAMES));
     RETENTION_ON_ROLL: bool = Key::boolean("klog.retention.on.roll", true,
         "Whether retention also runs before a log's first append, after each roll and at the close, and frees the space at once. \
          With klog.defaults=kafka, and for a broker's partitions, the default is false.");

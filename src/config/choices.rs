@@ -67,13 +67,13 @@ choice! {
 }
 
 choice! {
-    /// The value of `klog.on.corruption`: what loading does with a log that has a corrupt batch.
+    /// The value of `klog.on.corruption`: what loading does with a log that has corrupt or missing records.
     #[non_exhaustive]
     pub OnCorruption {
         /// Truncate the log at the corrupt batch, as Kafka does.
-        #[default]
         Truncate = "truncate",
         /// Leave the files unchanged and fail the partition.
+        #[default]
         Fail = "fail",
         /// Drop the corrupt batches and keep all others at their offsets.
         Salvage = "salvage",

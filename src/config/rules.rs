@@ -107,8 +107,6 @@ pub(crate) struct ManagerRules {
     pub(crate) manages_only_declared_topics: bool,
     /// The logs of a declared topic do not check `retention.bytes`. The store does, over all partitions and by the kind of each write.
     pub(crate) leaves_topic_limits_to_store: bool,
-    /// With `klog.on.corruption=fail`, recovery still truncates a tail that a crash may have torn, so that no crash needs a repair.
-    pub(crate) truncates_torn_tails: bool,
     /// A log that is marked as a replica is not held at its stored high watermark, because no caller would ever raise that.
     pub(crate) ignores_replica_marks: bool,
     /// The `klog.properties` of a new log is stored by the log's first flush, which saves two syncs.
@@ -123,7 +121,6 @@ impl ManagerRules {
     pub(crate) const STORE: Self = Self {
         manages_only_declared_topics: true,
         leaves_topic_limits_to_store: true,
-        truncates_torn_tails: true,
         ignores_replica_marks: true,
         defers_new_properties: true,
         spreads_periodic_tasks: true,

@@ -31,8 +31,8 @@ const CREATING_FLAGS: u32 = KLOG_LOG_CREATE | KLOG_LOG_NEW;
 /// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log does not exist, or the error with which it failed to load. Creating
 /// __cluster_metadata returns KLOG_ERR_INVALID_TOPIC_EXCEPTION.
 ///
-/// While a log directory is offline, the log may be in it, so KLOG_LOG_CREATE returns KLOG_ERR_KAFKA_STORAGE_ERROR. A
-/// caller that knows the log to be new passes KLOG_LOG_NEW. KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION does not prove that.
+/// While a log directory is offline, a log that is not loaded may be in it. The call then returns KLOG_ERR_DIR_OFFLINE, or
+/// with KLOG_LOG_CREATE KLOG_ERR_KAFKA_STORAGE_ERROR. A caller that knows the log to be new passes KLOG_LOG_NEW.
 ///
 /// opts->config replaces the topic's overrides, as klog_log_set_config does. Retention runs for this log before its first
 /// append and after each roll, unless klog.retention.on.roll is false. Logs that the program does not open wait for the

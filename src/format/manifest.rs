@@ -1,4 +1,4 @@
-//! The manifest of a store's partition: the segments that must exist, and those that were found missing.
+//! The manifest of a partition: its log start offset, the segments that must exist, and those that were found missing.
 //!
 //! The name is that of a deleted index which no segment can have. Kafka and earlier releases therefore remove the file when they
 //! load the log. That matters: they would not update it when they delete a segment.
@@ -7,18 +7,18 @@ use std::fmt::{self, Write};
 use std::ops::Range;
 
 use super::checksum_line;
-use crate::sorted::SortedSet;
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
 
 /// The name of the file.
 pub(crate) const FILE: &str = "09223372036854775807.timeindex.deleted";
 
-const HEAD: &str = "# Written by klog: the segments of this log. Do not delete.\nversion=1\n";
+const HEAD: &str = "# Written by klog: the segments of this log. Do not delete.\n";
 
-/// Segments that the log's owner has not deleted, and that are gone.
+/// A segment that the log's owner has not deleted, and that is gone or has lost its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostSegment {
-    /// Those of one segment. If no later one was left, the range ends at [`Offset::MAX`], and the log reuses its offsets.
+    /// Those of one segment. If no later one is left, the range ends at [`Offset::MAX`].
     pub offsets: Range<Offset>,
     /// Whether a repair has accepted the loss. It is then no longer reported, but still protects the log's copies.
     pub is_accepted: bool,
@@ -31,28 +31,46 @@ impl fmt::Display for LostSegment {
                 start,
                 end: Offset::MAX,
             } => write!(f, "the segments from offset {start} on"),
-            Range { start, end } => write!(f, "the segment with offsets {start}..{}", end + -1),
+            Range { start, end } => write!(
+                f,
+                "all or part of the segment with offsets {start}..{}",
+                end + -1
+            ),
         }
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Manifest {
-    /// Base offsets.
-    pub(crate) segments: SortedSet<Offset>,
+    /// The log start offset was at least this. It is 0 unless the first segment holds deleted records.
+    pub(crate) log_start: Offset,
+    /// The size of each segment, by base offset. It is 0 for a segment that may still grow.
+    pub(crate) segments: SortedMap<Offset, u64>,
     pub(crate) lost: Vec<LostSegment>,
 }
 
 impl Manifest {
-    /// Makes a loss of each listed segment that is not `present`. A stored loss stays even if its file returns, because groups and
-    /// compaction may have passed it since. If it is lost again, it gets a second entry, because a copy may have it by then.
-    pub(crate) fn reconcile(&mut self, present: &SortedSet<Offset>) {
-        let missing: Vec<_> = self.segments.difference(present).copied().collect();
-        for start in missing {
-            let next_in =
-                |bases: &SortedSet<Offset>| bases.iter().copied().find(|base| *base > start);
-            let end = match next_in(present) {
-                Some(next) => next_in(&self.segments).map_or(next, |listed| listed.min(next)),
+    /// Lets the segments change their sizes. They must still exist.
+    pub(crate) fn forget_sizes(&mut self) {
+        for bytes in self.segments.values_mut() {
+            *bytes = 0;
+        }
+    }
+
+    /// Makes a loss of each listed segment that is not `present`, or that is `shortened`. A stored loss stays even if its file returns,
+    /// because groups and compaction may have passed it since. If it is lost again, it gets a second entry, because a copy may have it by
+    /// then.
+    pub(crate) fn reconcile(&mut self, present: &SortedSet<Offset>, shortened: &SortedSet<Offset>) {
+        let is_whole = |base: &Offset| present.contains(base) && !shortened.contains(base);
+        let listed: Vec<Offset> = self.segments.keys().copied().collect();
+        for (index, &start) in listed.iter().enumerate() {
+            if is_whole(&start) {
+                continue;
+            }
+            let end = match present.range(start.next()..).next() {
+                Some(&next) => listed
+                    .get(index + 1)
+                    .map_or(next, |&listed| listed.min(next)),
                 None => Offset::MAX,
             };
             self.lost.push(LostSegment {
@@ -63,13 +81,19 @@ impl Manifest {
                 break;
             }
         }
-        self.segments.retain(|base| present.contains(base));
+        self.segments.retain(|base, _| is_whole(base));
     }
 
     pub(crate) fn write(&self) -> Vec<u8> {
-        let mut text = HEAD.to_owned();
-        for base in &self.segments {
-            let _ = writeln!(text, "{base}");
+        let mut text = format!("{HEAD}version=2\n");
+        if self.log_start > Offset::ZERO {
+            let _ = writeln!(text, "start {}", self.log_start);
+        }
+        for (base, bytes) in &self.segments {
+            let _ = match bytes {
+                0 => writeln!(text, "{base}"),
+                _ => writeln!(text, "{base} {bytes}"),
+            };
         }
         for LostSegment {
             offsets,
@@ -92,9 +116,16 @@ impl Manifest {
                 .filter(|offset| *offset >= Offset::ZERO)
         };
         let mut manifest = Self::default();
-        for line in body.strip_prefix(HEAD)?.lines() {
+        let mut lines = body.strip_prefix(HEAD)?.lines();
+        // Version 1 has no sizes and no start.
+        if !matches!(lines.next()?, "version=1" | "version=2") {
+            return None;
+        }
+        for line in lines {
             match line.split(' ').collect::<Vec<_>>()[..] {
-                [base] => _ = manifest.segments.insert(offset(base)?),
+                ["start", start] => manifest.log_start = offset(start)?,
+                [base] => _ = manifest.segments.insert(offset(base)?, 0),
+                [base, bytes] => _ = manifest.segments.insert(offset(base)?, bytes.parse().ok()?),
                 [start, end, state @ ("lost" | "accepted")] => manifest.lost.push(LostSegment {
                     offsets: offset(start)?..offset(end)?,
                     is_accepted: state == "accepted",
@@ -110,17 +141,26 @@ impl Manifest {
 mod tests {
     use super::*;
 
-    const STORED: &[u8] = include_bytes!("../../tests/data/manifest-v1");
+    const VERSION_1: &[u8] = include_bytes!("../../tests/data/manifest-v1");
+    const VERSION_2: &[u8] = include_bytes!("../../tests/data/manifest-v2");
 
     #[test]
-    fn version_1_is_read_and_written() {
+    fn version_2_is_written_and_both_are_read() {
+        let segments = [(0, 700), (10, 720), (20, 720), (30, 0)];
         let mut expected = Manifest {
-            segments: [0, 10, 20, 30].map(Offset).into(),
+            log_start: Offset(15),
+            segments: segments
+                .map(|(base, bytes)| (Offset(base), bytes))
+                .into_iter()
+                .collect(),
             lost: Vec::new(),
         };
-        expected.reconcile(&[10, 30].map(Offset).into());
+        expected.reconcile(&[10, 20, 30].map(Offset).into(), &[Offset(20)].into());
         expected.lost[0].is_accepted = true;
-        assert_eq!(expected.write(), STORED);
-        assert_eq!(Manifest::parse(STORED), Some(expected));
+        assert_eq!(expected.write(), VERSION_2);
+        assert_eq!(Manifest::parse(VERSION_2).as_ref(), Some(&expected));
+        expected.forget_sizes();
+        expected.log_start = Offset::ZERO;
+        assert_eq!(Manifest::parse(VERSION_1), Some(expected));
     }
 }

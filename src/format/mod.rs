@@ -43,6 +43,7 @@ pub mod record;
 pub(crate) mod roll_marker;
 #[doc(hidden)]
 pub mod schema;
+pub(crate) mod siblings;
 pub mod skim;
 pub mod snapshot;
 pub(crate) mod store_file;

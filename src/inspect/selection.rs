@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Look, ensure_is_dir};
-use crate::config::{OnCorruption, Resolved};
+use crate::config::Resolved;
 use crate::error::Result;
 use crate::format::names::{DirKind, classify_dir};
 use crate::format::offset_commit::OFFSETS_TOPIC;
@@ -84,10 +84,10 @@ impl Selection {
         Ok(Arc::new(ReadOnlyFs::hiding(Arc::clone(base), hidden)))
     }
 
-    /// Opens a read-only manager. Its logs continue after corrupt ranges, which reads report.
+    /// Opens a read-only manager. Its logs continue after corrupt ranges, which reads report. A log that lacks synced records fails.
     pub fn open(&self, base: &Arc<dyn FileSystem>, config: &Resolved) -> Result<Manager> {
         let mut config = config.clone();
-        config.broker.on_corruption = OnCorruption::Salvage;
+        config.broker.reads_past_corruption = true;
         Manager::open(ManagerOptions {
             fs: self.narrow(base)?,
             access: Access::ReadOnly,

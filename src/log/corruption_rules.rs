@@ -1,11 +1,8 @@
-//! The settings that decide how loading treats corruption.
+//! The settings of a manager that decide how loading treats damage.
 //!
-//! `klog.on.corruption` selects the *policy*: loading fails at corruption, truncates the log there, or *salvages* it, which rewrites the
-//! segment without its corrupt batches. Three further choices refine that:
+//! `klog.on.corruption` selects each log's [`Policy`](super::verdict::Policy). Two further choices refine that:
 //!
 //! - [`ActiveScan`]: how much of the active segment is checked.
-//! - [`StrictRecovery`]: whether the policy is overridden, so that only a torn tail is truncated. This is the default for a *store*, klog's
-//!   API for applications, because its logs have no replicas.
 //! - [`Custody`]: who is loading, and therefore who keeps the bytes that are removed from a corrupt log. Normal loading saves them in the
 //!   *quarantine*, a subdirectory of the partition directory.
 //!
@@ -16,22 +13,25 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::config::{BrokerConfig, OnCorruption, Purpose};
-use crate::error::Result;
 use crate::format::names::{DirKind, classify_dir};
 use crate::format::offset_commit::OFFSETS_TOPIC;
-use crate::io::{FileSystem, OverlayFs};
+use crate::io::OverlayFs;
 use crate::sorted::SortedSet;
 use crate::types::TopicPartition;
 
 /// How the logs of a manager treat corruption when they load.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub(crate) struct CorruptionRules {
-    /// `klog.on.corruption`.
-    pub(crate) policy: OnCorruption,
+    /// `klog.on.corruption`, if it is stated.
+    pub(crate) stated: Option<OnCorruption>,
+    /// Whether a read-only log continues after a corrupt range, which its reads report. Otherwise it ends there.
+    pub(crate) reads_past_corruption: bool,
+    /// Whether loading advances the recovery point past the records that recovery has synced. Kafka leaves that to the next flush.
+    pub(crate) trusts_recovered: bool,
     /// `klog.verify.on.open`: whether the checksum of every batch is verified after loading.
     pub(crate) verifies: bool,
     pub(crate) active_scan: ActiveScan,
-    pub(crate) strict: StrictRecovery,
     pub(crate) custody: Custody,
     /// Whether this log is spared. If it is corrupt, it is then left unchanged and loading it fails with CANCELLED, whatever the policy is.
     /// Only [`Self::of_log`] sets this.
@@ -54,23 +54,35 @@ pub(crate) enum ActiveScan {
     Always,
 }
 
+/// A log outside a manager is a copy, or has been judged before, so it is loaded as Kafka would.
+impl Default for CorruptionRules {
+    fn default() -> Self {
+        Self {
+            stated: Some(OnCorruption::Truncate),
+            reads_past_corruption: false,
+            trusts_recovered: false,
+            verifies: false,
+            active_scan: ActiveScan::default(),
+            custody: Custody::default(),
+            is_spared: false,
+        }
+    }
+}
+
 impl CorruptionRules {
-    pub(crate) fn new(
-        broker: &BrokerConfig,
-        purpose: Purpose,
-        custody: Custody,
-        strict: StrictRecovery,
-    ) -> Self {
+    pub(crate) fn new(broker: &BrokerConfig, purpose: Purpose, custody: Custody) -> Self {
+        let stated = match custody {
+            // A repair has accepted the losses and salvaged what it should, so what is left of the damage is truncated.
+            Custody::Repair => Some(OnCorruption::Truncate),
+            _ => broker.stated_on_corruption(),
+        };
+        let is_salvage = stated == Some(OnCorruption::Salvage);
         // With salvage, every normal startup scans the whole active segment. That finds the corruption which earlier ones have skipped.
-        let salvages_active =
-            broker.on_corruption == OnCorruption::Salvage && matches!(custody, Custody::Quarantine);
-        // The default of `klog.on.corruption` is `fail` in a store, and unset elsewhere. Any other value is a *chosen* policy, which turns
-        // strict recovery off. So `strict` is `Never` exactly if a policy was chosen.
-        let has_chosen_policy = matches!(strict, StrictRecovery::Never);
-        // Only an application (`Purpose::Program`) with default settings skips the synced part after a crash. A chosen policy,
+        let salvages_active = is_salvage && matches!(custody, Custody::Quarantine);
+        // Only an application (`Purpose::Program`) with default settings skips the synced part after a crash. A stated policy,
         // `klog.verify.on.open` and the command-line tool each require the full scan.
         let needs_full_scan =
-            has_chosen_policy || broker.verify_on_open || purpose != Purpose::Program;
+            stated.is_some() || broker.verify_on_open || purpose != Purpose::Program;
         let active_scan = if salvages_active {
             ActiveScan::Always
         } else if needs_full_scan {
@@ -79,63 +91,36 @@ impl CorruptionRules {
             ActiveScan::Unsynced
         };
         Self {
-            policy: broker.on_corruption,
+            stated,
+            reads_past_corruption: is_salvage || broker.reads_past_corruption,
+            trusts_recovered: broker.is_stores() && stated.is_none(),
             verifies: broker.verify_on_open,
             active_scan,
-            strict,
             custody,
             is_spared: false,
         }
     }
 
-    /// Whether [`StrictRecovery`] replaces the policy for the log in `dir`.
-    pub(super) fn is_strict(&self, fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
-        match (self.strict, &self.custody, dir.parent()) {
-            (StrictRecovery::Always, ..) => Ok(true),
-            // `root` is the log directory. It is checked for normal loading, and for a dry run, which must predict normal loading.
-            (
-                StrictRecovery::Where(applies),
-                Custody::Quarantine | Custody::DryRun(_),
-                Some(root),
-            ) => applies(fs, root),
-            // This covers `Never`, and `Where` with any other custody. A read-only open removes nothing, so it needs no protection, and
-            // `klog repair` has already chosen truncation.
-            _ => Ok(false),
-        }
-    }
-
     /// Returns the rules for the log in `dir`. They are the manager's, except that [`Custody::Only`] is resolved for this log: it becomes
     /// `Quarantine`, with `is_spared` set if the command has not selected the log.
-    pub(super) fn of_log(&self, dir: &Path) -> Self {
-        let Custody::Only(logs) = &self.custody else {
-            return self.clone();
-        };
-        let is_included = match dir.file_name().map(classify_dir) {
-            Some(DirKind::Log(log) | DirKind::Future(log)) => {
-                logs.contains(&log) || &*log.topic == OFFSETS_TOPIC
-            }
-            _ => false,
-        };
-        Self {
-            custody: Custody::Quarantine,
-            is_spared: !is_included,
-            ..*self
+    pub(crate) fn of_log(&self, dir: &Path) -> Self {
+        let kind = dir.file_name().map(classify_dir);
+        let mut rules = self.clone();
+        // A future log is a copy, and its move continues from wherever it ends.
+        if matches!(kind, Some(DirKind::Future(_))) && self.stated.is_none() {
+            rules.stated = Some(OnCorruption::Truncate);
         }
+        if let Custody::Only(logs) = &self.custody {
+            rules.custody = Custody::Quarantine;
+            rules.is_spared = match kind {
+                Some(DirKind::Log(log) | DirKind::Future(log)) => {
+                    !logs.contains(&log) && &*log.topic != OFFSETS_TOPIC
+                }
+                _ => true,
+            };
+        }
+        rules
     }
-}
-
-/// Selects the logs that are recovered *strictly*: loading truncates only what a crash may have torn, and fails at other corruption. This
-/// protects logs that have no replica from which the intact records after a corrupt batch could be restored.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) enum StrictRecovery {
-    /// No log. `klog.on.corruption` decides.
-    #[default]
-    Never,
-    /// The logs in the log directories for which the function returns true. This protects a store's directory when a manager that is not a
-    /// store opens it. The function is called only when loading finds corruption.
-    Where(fn(&dyn FileSystem, &Path) -> Result<bool>),
-    /// All logs.
-    Always,
 }
 
 /// Who is loading the log. That determines who preserves the bytes that loading removes from a corrupt log.
@@ -153,4 +138,15 @@ pub(crate) enum Custody {
     DryRun(Arc<OverlayFs>),
     /// A read-only open. The bytes stay on disk, and the log reports the corruption to its readers.
     ReadOnly,
+}
+
+impl Custody {
+    /// Whether loading may change the files, so that no other process does.
+    pub(crate) fn is_owner(&self) -> bool {
+        !matches!(self, Self::DryRun(_) | Self::ReadOnly)
+    }
+
+    pub(crate) fn is_read_only(&self) -> bool {
+        matches!(self, Self::ReadOnly)
+    }
 }

@@ -1,8 +1,8 @@
 //! Reads and writes a log's [`Manifest`], and detects lost segments.
 //!
 //! The manifest is a klog file in the partition directory that lists the segments which must exist. klog *unlists* a segment before it
-//! deletes it, so a listed segment that is missing or empty has been *lost*. The manifest also records these losses, and whether `klog
-//! repair` has accepted them.
+//! deletes or replaces it, so a listed segment that is missing, empty or shorter than listed has been *lost*. The manifest also records
+//! these losses, and whether they are accepted.
 //!
 //! A segment that is newer than the manifest is not listed. Its loss can still show: its offset index is left without a `.log`
 //! ([`Evidence::LeftoverIndexes`]).
@@ -43,8 +43,9 @@ pub(crate) fn store(fs: &dyn FileSystem, dir: &Path, manifest: &Manifest) -> Res
     }
 }
 
-/// Durably removes the segments for which `is_deleted` returns true from the manifest. Call this before deleting them. It needs no
-/// free space: if the manifest cannot be written, the file is removed.
+/// Durably removes the segments for which `is_deleted` returns true from the manifest. Call this before deleting or shortening
+/// them. It also lowers the stored log start offset to `start_max`. It needs no free space: if the manifest cannot be written, the file is
+/// removed.
 ///
 /// `is_synced` says that the last call for this log succeeded, so the file is durable. Only then is the write skipped if none of the
 /// segments is listed. A call that failed or was killed may have unlisted them only in the page cache, and power loss would list them
@@ -53,14 +54,18 @@ pub(super) fn unlist(
     fs: &dyn FileSystem,
     dir: &Path,
     is_deleted: &dyn Fn(Offset) -> bool,
+    start_max: Offset,
     is_synced: bool,
 ) -> Result<()> {
     let mut manifest = read(fs, dir)?;
-    if is_synced && !manifest.segments.iter().any(|base| is_deleted(*base)) {
+    let changes =
+        manifest.log_start > start_max || manifest.segments.keys().any(|base| is_deleted(*base));
+    if is_synced && !changes {
         return Ok(());
     }
     if manifest != Manifest::default() {
-        manifest.segments.retain(|base| !is_deleted(*base));
+        manifest.segments.retain(|base, _| !is_deleted(*base));
+        manifest.log_start = manifest.log_start.min(start_max);
         match store(fs, dir, &manifest) {
             Err(e) if e.lacks_space() => {}
             stored => return stored,
@@ -72,7 +77,7 @@ pub(super) fn unlist(
 }
 
 /// Compares `manifest` with the log's `files`, and returns it with the newly found losses added. Nothing is written.
-fn reconciled(
+pub(super) fn reconciled(
     fs: &dyn FileSystem,
     dir: &Path,
     mut manifest: Manifest,
@@ -92,7 +97,7 @@ fn reconciled(
     if evidence == Evidence::LeftoverIndexes
         && files.iter().all(|file| file.state != FileState::Swap)
     {
-        let last_listed = manifest.segments.last().copied();
+        let last_listed = manifest.segments.keys().next_back().copied();
         for of_segment in files.chunk_by(|a, b| a.offset == b.offset) {
             let base = of_segment[0].offset;
             // The manifest decides about the segments up to its last one. A leftover index counts only beyond that.
@@ -106,56 +111,54 @@ fn reconciled(
             let is_orphan_index = of_segment.contains(&index) && !has_log;
             if is_after_listed && is_before_last && is_new_loss && is_orphan_index {
                 // List the segment, so that `reconcile` below finds it missing.
-                manifest.segments.insert(base);
+                manifest.segments.insert(base, 0);
             }
         }
     }
     // Check the file of each listed segment. An empty one counts as lost. One that `files` lacks may exist all the same, if it was renamed
-    // during the listing. The last segment is not checked, because recovery may have emptied it.
-    for base in manifest.segments.iter().filter(|base| Some(**base) != last) {
-        if has_bytes(fs, dir, *base)? {
-            present.insert(*base);
+    // during the listing. The last segment is not checked, because recovery may have truncated it. The recovery point covers that one.
+    let mut shortened = SortedSet::new();
+    for (&base, &listed_bytes) in &manifest.segments {
+        if Some(base) == last {
+            continue;
+        }
+        let bytes = size_of_segment(fs, dir, base)?;
+        if bytes == 0 {
+            present.remove(&base);
         } else {
-            present.remove(base);
+            present.insert(base);
+        }
+        if bytes < listed_bytes {
+            shortened.insert(base);
         }
     }
-    // Records a loss for each listed segment that is not present, and unlists it.
-    manifest.reconcile(&present);
+    manifest.reconcile(&present, &shortened);
     Ok(manifest)
 }
 
-/// Whether a segment exists and is not empty. While the cleaner replaces it, only its `.swap` file exists for a moment. That file may
-/// be renamed between two checks, so the live name is tried again.
-fn has_bytes(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<bool> {
+/// Returns the size of a segment, or 0 if it is missing. While the cleaner replaces it, only its `.swap` file exists for a moment. That file
+/// may be renamed between two checks, so the live name is tried again.
+fn size_of_segment(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<u64> {
     for state in [FileState::Live, FileState::Swap, FileState::Live] {
         let file = SegmentFile::live(base, SegmentFileKind::Log).in_state(state);
         match fs.stat(&dir.join(file.name())) {
             Err(e) if e.is_not_found() => {}
-            stat => return Ok(stat?.len > 0),
+            stat => return Ok(stat?.len),
         }
     }
-    Ok(false)
+    Ok(0)
 }
 
-/// Finds and stores the losses of a log that is being loaded and has these `files`. Returns all losses, old and new. Call this before
-/// loading removes leftover indexes, which may be the only evidence of a loss.
-pub(super) fn record_losses(
-    fs: &dyn FileSystem,
-    dir: &Path,
-    files: &[SegmentFile],
-    evidence: Evidence,
-) -> Result<Vec<LostSegment>> {
-    let stored = read(fs, dir)?;
-    let manifest = reconciled(fs, dir, stored.clone(), files, evidence)?;
-    if manifest != stored {
-        // Loading must not fail on a full disk, because only an open log can free space. The next startup finds the listed segments
-        // missing again.
-        store(fs, dir, &manifest).or_else(|e| if e.lacks_space() { Ok(()) } else { Err(e) })?;
-    }
-    Ok(manifest.lost)
+/// Gives a log without a manifest one that lists the `lost` segments. They count as lost until their files return.
+pub(super) fn list_missing(fs: &dyn FileSystem, dir: &Path, lost: &[LostSegment]) -> Result<()> {
+    let manifest = Manifest {
+        segments: lost.iter().map(|lost| (lost.offsets.start, 0)).collect(),
+        ..Manifest::default()
+    };
+    store(fs, dir, &manifest)
 }
 
-/// Marks the losses of a closed log as accepted.
+/// Marks the losses of a closed log as accepted, and does nothing else about them.
 pub(crate) fn accept_losses(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     let mut manifest = read_reconciled(fs, dir, Evidence::Manifest)?;
     if manifest.lost.iter().all(|lost| lost.is_accepted) {
@@ -198,7 +201,11 @@ pub fn lost_segments(
 }
 
 /// Reads the manifest, and adds the losses that the current files show.
-fn read_reconciled(fs: &dyn FileSystem, dir: &Path, evidence: Evidence) -> Result<Manifest> {
+pub(super) fn read_reconciled(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    evidence: Evidence,
+) -> Result<Manifest> {
     let stored = read(fs, dir)?;
     match list_segment_files(fs, dir) {
         // The whole log has just been deleted or moved.

@@ -57,6 +57,7 @@ mod report;
 mod salvage;
 mod segments;
 mod validation;
+pub(crate) mod verdict;
 mod writer;
 mod writer_history;
 
@@ -77,7 +78,7 @@ pub(crate) use append_options::Blocking;
 pub use append_options::{
     AppendOptions, AppendResult, LeaderEpochRule, ProducerStamp, TxnMarker, WriteDurability,
 };
-pub(crate) use corruption_rules::{CorruptionRules, Custody, StrictRecovery};
+pub(crate) use corruption_rules::{CorruptionRules, Custody};
 pub use counters::LogCounts;
 pub(crate) use cursor::SharedTruncations;
 pub use cursor::{ControlRecords, Cursor, CursorOptions, RecordSlice};
@@ -89,8 +90,8 @@ pub(crate) use dir::{
 pub(crate) use flush::FlushGroup;
 pub use load::{HighWatermark, LoadOptions, RecoveryProgress, SpareThreads};
 pub(crate) use load::{
-    check_link, copy_quarantine, incomplete_snapshots, open_all, remove_snapshots, settle_swaps,
-    start_marker,
+    check_link, copy_quarantine, incomplete_snapshots, missing_tail, open_all, remove_snapshots,
+    settle_swaps, start_marker, truncate_at_loss,
 };
 pub use local::LogPlace;
 pub use producer_log::Shutdown;

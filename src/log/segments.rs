@@ -160,7 +160,10 @@ impl SegmentList {
         let mut more = Vec::new();
         let mut found = None;
         for (i, segment) in segments.iter().enumerate().skip(known) {
-            let max = segment.max_timestamp()?.timestamp;
+            let mut max = segment.max_timestamp()?.timestamp;
+            if max < target {
+                max = segment.proven_max_timestamp()?.timestamp;
+            }
             // Entry `i` of the cache covers the segments `0..=i`, so no segment can be added after one that was left out.
             let is_next = i == known + more.len();
             let is_closed = i + 1 < segments.len();

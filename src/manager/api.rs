@@ -38,8 +38,8 @@ impl Manager {
         self.registry.read_failed().clone()
     }
 
-    /// The log of a partition. For a log that failed to load, returns that error. A log in a directory that has been offline since
-    /// the open is unknown.
+    /// The log of a partition. For a log that failed to load, returns that error. While a directory has been offline since
+    /// the open, any other log fails with DIR_OFFLINE, because it may be there.
     pub fn log(&self, partition: &TopicPartition) -> Result<Arc<Log>> {
         self.registry
             .log(partition)

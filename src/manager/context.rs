@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::for_store::rules::strict_recovery;
 use super::{HighWatermarks, ManagerOptions, Task};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::Mutex;
@@ -52,7 +51,7 @@ impl Context {
             options.recovery_threads != Some(0) && options.fs.uses_descriptors();
         let broker = &options.config.broker;
         let purpose = options.config.purpose();
-        let corruption = CorruptionRules::new(broker, purpose, custody, strict_recovery(broker));
+        let corruption = CorruptionRules::new(broker, purpose, custody);
         let clock = Arc::clone(&options.clock);
         let shared = Shared::new(clock, broker, corruption, may_start_threads);
         let pool = descriptor_pool(options, shared.monitor());

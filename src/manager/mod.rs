@@ -79,9 +79,12 @@ pub use context::Access;
 use context::Context;
 use dirs::Dirs;
 pub use dirs::MissingDir;
+#[doc(hidden)]
+pub use dirs::lost_logs;
 pub(crate) use dirs::{
     ForeignCheckpoint, History, accept_missing_logs, check_restored, check_topic_case, count_files,
-    has_moved, missing_logs, present_logs, read_incomplete, read_stored_limit, remove_tree,
+    empty_mount_points, has_moved, missing_logs, present_logs, read_incomplete, read_stored_limit,
+    remove_tree,
 };
 pub(crate) use for_store::needed::Standing;
 pub(crate) use for_store::notes::Noted;

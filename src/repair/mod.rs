@@ -4,6 +4,7 @@
 //! will go into a quarantine folder outside of the directory, makes that durable, and then recovers for real. Whatever
 //! interrupts that, the directory is one that was not closed in order, as after a crash.
 
+mod accept;
 mod gaps;
 mod guard;
 mod mend;
@@ -12,21 +13,20 @@ mod scope;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::config::Resolved;
-use crate::error::{Error, ErrorKind, Result};
-use crate::format::checkpoint::{self, Offsets, RECOVERY_POINT_FILE};
-use crate::format::names::{DirKind, classify_dir};
-use crate::format::{epoch_checkpoint, marker};
-use crate::inspect::verify::{Severity, Verdict};
-use crate::inspect::{Selection, lock, read_offsets};
+use crate::config::{LogConfig, Resolved};
+use crate::error::{Error, Result};
+use crate::format::marker;
+use crate::inspect::verify::Verdict;
+use crate::inspect::{Selection, lock};
 use crate::io::{
     Audience, File, FileSystem, OpenMode, OverlayFs, absolute, copy_to_file, create_dir_all,
-    exists, remove_file_if_exists, replace_file, sync_name,
+    exists, replace_file, sync_name,
 };
-use crate::log::{Custody, Finding, Salvage, Shutdown};
-use crate::manager::{Manager, ManagerOptions, accept_missing_logs};
+use crate::log::verdict::Policy;
+use crate::log::{Custody, Finding};
+use crate::manager::{Manager, ManagerOptions};
 use crate::sorted::SortedSet;
-use crate::types::{Offset, TopicPartition, to_usize};
+use crate::types::{TopicPartition, to_usize};
 
 /// Files are compared and copied in pieces of this size.
 const PIECE_BYTES: usize = 1 << 20;
@@ -112,6 +112,21 @@ pub enum Method {
     Truncate,
     /// Drops it and keeps all other batches at their offsets.
     Salvage,
+    /// Truncates a replica, a broker's partition and a log with `klog.defaults=kafka`. Salvages any other log.
+    ByLog,
+}
+
+impl Method {
+    /// The policy that accepts the losses of a log with this `config`.
+    fn policy(self, config: &LogConfig, is_replica: bool) -> Policy {
+        match (self, Policy::of(None, config, is_replica)) {
+            (Self::Salvage, _) => Policy::Salvage,
+            (Self::ByLog, Policy::Kafka) => Policy::Kafka,
+            _ if is_replica => Policy::Refetch,
+            (Self::ByLog, _) => Policy::Salvage,
+            (Self::Truncate, _) => Policy::Kafka,
+        }
+    }
 }
 
 /// The records that each method loses of one log. An unreadable offset counts as one record.
@@ -177,7 +192,14 @@ fn dry_run(
     let fs: Arc<dyn FileSystem> = Arc::clone(&overlay) as Arc<dyn FileSystem>;
     let was_clean = exists(&*fs, &dir.join(marker::FILE))?;
     let completed = crate::log::complete_writes(&*fs, dir, false)?;
-    let costs = prepare(&fs, dir, only, &plan.verdict, method, Some(&overlay))?;
+    let costs = accept::prepare(
+        &fs,
+        &Selection::in_dir(dir, only),
+        &plan.verdict,
+        config,
+        method,
+        Some(&overlay),
+    )?;
     plan.findings = recover(&fs, dir, only, config, was_clean)?;
     plan.findings.extend(completed);
     for path in overlay.changed_paths() {
@@ -242,11 +264,11 @@ pub fn apply_logs(
     let guarded = guard::guarded(fs, root, &plan.changes, scratch);
     let was_clean = exists(&**fs, &root.join(marker::FILE))?;
     crate::log::complete_writes(&**fs, root, false)?;
-    prepare(
+    accept::prepare(
         &crate::inspect::pooled(&guarded),
-        root,
-        only,
+        &Selection::in_dir(root, only),
         &plan.verdict,
+        config,
         method,
         None,
     )?;
@@ -275,106 +297,6 @@ pub fn apply_logs(
         },
         costs,
     ))
-}
-
-/// Does all that comes before the recovery. In a dry run `overlay` is `fs`.
-fn prepare(
-    fs: &Arc<dyn FileSystem>,
-    dir: &Path,
-    only: &[TopicPartition],
-    verdict: &Verdict,
-    method: Method,
-    overlay: Option<&OverlayFs>,
-) -> Result<Vec<Cost>> {
-    let mut points = read_offsets(&**fs, &dir.join(RECOVERY_POINT_FILE))?;
-    let mut costs = Vec::new();
-    let selection = Selection::in_dir(dir, only);
-    let damaged = damaged_logs(&**fs, dir, verdict)?.into_iter();
-    for partition in damaged.filter(selection.filter()) {
-        let log = dir.join(partition.to_string());
-        let point = points.get(&partition).copied().unwrap_or(Offset::ZERO);
-        let salvage = match crate::log::manifest_file::accept_losses(&**fs, &log)
-            .and_then(|()| mend::mend(fs, &log, point))
-            .and_then(|()| Salvage::plan(fs, &log, point, Shutdown::Unclean))
-        {
-            Ok(salvage) => salvage,
-            // The log does not load either, and recovery reports why.
-            Err(e)
-                if e.is_not_found()
-                    || matches!(e.kind(), ErrorKind::CorruptState | ErrorKind::TooLarge) =>
-            {
-                continue;
-            }
-            Err(e) => return Err(e),
-        };
-        points.remove(&partition);
-        if !salvage.rewrites.is_empty() {
-            costs.push(Cost {
-                partition: partition.clone(),
-                truncate_records: salvage.unreadable + salvage.rescued,
-                salvage_records: salvage.unreadable + salvage.aborted,
-                notes: salvage.notes,
-            });
-        }
-        if method == Method::Salvage {
-            salvage
-                .rewrites
-                .into_values()
-                .try_for_each(|rewrite| rewrite.install(&**fs, overlay))?;
-            gaps::accept_gaps(fs, &log, &partition, verdict)?;
-        }
-    }
-    accept_missing_logs(&**fs, dir, &mut points, &selection.filter())?;
-    forget(&**fs, dir, verdict, &points)?;
-    Ok(costs)
-}
-
-fn damaged_logs(
-    fs: &dyn FileSystem,
-    dir: &Path,
-    verdict: &Verdict,
-) -> Result<SortedSet<TopicPartition>> {
-    if verdict.unlisted == 0 {
-        let damage = verdict
-            .flaws
-            .iter()
-            .filter(|flaw| flaw.severity == Severity::Damage);
-        return Ok(damage.filter_map(|flaw| flaw.partition.clone()).collect());
-    }
-    // Flaws beyond those that are listed may be of any log.
-    let dirs = fs
-        .list(dir)?
-        .into_iter()
-        .filter(|entry| entry.kind == crate::io::EntryKind::Dir);
-    Ok(dirs
-        .filter_map(|entry| match classify_dir(&entry.name) {
-            DirKind::Log(partition) => Some(partition),
-            _ => None,
-        })
-        .collect())
-}
-
-/// Lets the next load recover the damaged logs from their first byte on, and the others as after a crash.
-fn forget(fs: &dyn FileSystem, dir: &Path, verdict: &Verdict, points: &Offsets) -> Result<()> {
-    if remove_file_if_exists(fs, &dir.join(marker::FILE))? {
-        fs.sync_dir(dir)?;
-    }
-    // Recovery adds to what the file says; from none it takes what the batches say.
-    for flaw in verdict
-        .flaws
-        .iter()
-        .filter(|flaw| flaw.severity == Severity::Damage && flaw.is_of_epochs())
-    {
-        if let Some(partition) = &flaw.partition {
-            let file = dir.join(partition.to_string()).join(epoch_checkpoint::FILE);
-            remove_file_if_exists(fs, &file)?;
-        }
-    }
-    replace_file(
-        fs,
-        &dir.join(RECOVERY_POINT_FILE),
-        &checkpoint::write(points),
-    )
 }
 
 fn recover(

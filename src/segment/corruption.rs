@@ -81,14 +81,20 @@ impl Corruption {
 
     /// Returns whether a torn write, of which only some sectors reached the disk before a crash, can explain the range.
     ///
-    /// A torn write leaves zeros in one of two ways:
+    /// A torn write leaves zeros in one of three ways:
     /// - A sector never reached the disk. The batch's part of that sector is then all zeros.
     /// - A sector was written back when the append had filled only its start. The disk wrote it atomically, but it ends in zeros.
+    /// - A mapped append stores the size field last, and its sector was written back before that.
     ///
-    /// If a single batch shows neither sign and a valid batch follows it, it was stored completely and was corrupted later. For the end of
+    /// If a single batch shows no such sign and a valid batch follows it, it was stored completely and was corrupted later. For the end of
     /// the file, or a range of several batches, a torn write cannot be ruled out.
     pub(crate) fn may_be_torn(&self, file: &dyn File) -> Result<bool> {
         if self.is_tail || !self.is_one_batch {
+            return Ok(true);
+        }
+        let mut size_field = [0; 4];
+        file.read_at(&mut size_field, self.bytes.start + 8)?;
+        if size_field == [0; 4] {
             return Ok(true);
         }
         let mut at = self.bytes.start;

@@ -97,6 +97,7 @@ pub struct Segment {
     created: AtomicI64,
     /// The largest timestamp so far, with its offset. It is read from the time index on first use.
     max_timestamp: Mutex<Option<MaxTimestamp>>,
+    time_proof: Mutex<time::TimeProof>,
     indexes: ArcSwap<Indexes>,
     /// Whether a search that finds an open index file damaged may rewrite it. Locked while a search derives the entries again.
     may_rewrite_indexes: Mutex<bool>,

@@ -147,6 +147,7 @@ impl Segment {
             size_bytes: AtomicU64::new(size_bytes),
             created: AtomicI64::new(created.0),
             max_timestamp: Mutex::new(None),
+            time_proof: Mutex::new(super::time::TimeProof::Done(None)),
             indexes: ArcSwap::from_pointee(Indexes::Closed(OnceCell::new())),
             may_rewrite_indexes: Mutex::new(true),
             aborted: Mutex::new(None),

@@ -85,6 +85,7 @@ impl Segment {
             size_bytes: AtomicU64::new(self.size_bytes()),
             created: AtomicI64::new(self.created.load(Ordering::SeqCst)),
             max_timestamp: Mutex::new(*self.max_timestamp.lock()),
+            time_proof: Mutex::new(*self.time_proof.lock()),
             indexes: ArcSwap::new(self.indexes()),
             may_rewrite_indexes: Mutex::new(true),
             aborted: Mutex::new(self.aborted.lock().clone()),

@@ -53,6 +53,15 @@ impl MaxTimestamp {
     }
 }
 
+/// Whether the largest timestamp that was read from the time index has been compared with the batches.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum TimeProof {
+    /// Not for the batches from this offset on.
+    DueFrom(Offset),
+    /// Yes, and the index hides this larger timestamp, or none.
+    Done(Option<MaxTimestamp>),
+}
+
 /// A record that was found by its timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordTime {
@@ -90,7 +99,52 @@ impl Segment {
         let last = self.with_indexes(|indexes| indexes.last_time())?;
         let max = MaxTimestamp::from_last_entry(last, self.base_offset);
         *known = Some(max);
+        if self.size_bytes() > 0 {
+            *self.time_proof.lock() = TimeProof::DueFrom(max.offset);
+        }
         Ok(max)
+    }
+
+    /// As [`Self::max_timestamp`], for a caller that skips or deletes the segment because of the result. A time index that was cut hides
+    /// later timestamps, so the first call reads the batch headers after its last entry.
+    pub(crate) fn proven_max_timestamp(&self) -> Result<MaxTimestamp> {
+        let max = self.max_timestamp()?;
+        let proof = *self.time_proof.lock();
+        let found = match proof {
+            TimeProof::Done(found) => found,
+            TimeProof::DueFrom(offset) => {
+                let found = self.later_timestamp_from(offset, max)?;
+                *self.time_proof.lock() = TimeProof::Done(found);
+                found
+            }
+        };
+        Ok(found
+            .filter(|found| found.timestamp > max.timestamp)
+            .unwrap_or(max))
+    }
+
+    /// Returns the largest timestamp of the intact batches from `offset` on, if it is above `known`.
+    fn later_timestamp_from(
+        &self,
+        offset: Offset,
+        known: MaxTimestamp,
+    ) -> Result<Option<MaxTimestamp>> {
+        // Opening the indexes has read the batches after the last offset index entry.
+        let last_indexed = self.with_indexes(|indexes| indexes.last_offset())?;
+        if last_indexed.is_some_and(|last| last.offset <= offset) {
+            return Ok(None);
+        }
+        let end = self.size_bytes();
+        let start = self.position_near(offset, end)?;
+        let mut scan = BatchScan::headers(Arc::clone(&self.file), start..end);
+        let mut max = known;
+        while let Ok(batch) = scan.frame_at(scan.position())? {
+            if batch.header.max_timestamp > max.timestamp && scan.has_valid_crc(&batch)? {
+                max.update(&batch.header);
+            }
+            scan.move_to(batch.end());
+        }
+        Ok((max != known).then_some(max))
     }
 
     /// Returns the time of the segment for time-based decisions: its largest timestamp, or else the modification time of its file.

@@ -96,7 +96,7 @@ fn a_store_reports_a_lost_topic_until_a_repair_or_a_restore() {
         let site = backed_up();
         fs::remove_dir_all(site.path("d/jobs-0")).unwrap();
         for _ in 0..2 {
-            site.run(
+            site.refuse(
                 "status d",
                 "attention: the store has lost the directory of jobs-0",
             );
@@ -104,7 +104,12 @@ fn a_store_reports_a_lost_topic_until_a_repair_or_a_restore() {
             site.refuse("copy d b --prune", "jobs-0");
             site.run("verify b", "");
             assert_eq!(count(&site, "b", "jobs"), 3);
-            let declare = |store: &Store| drop(store.topic("jobs", TopicKind::Queue).unwrap());
+            let declare = |store: &Store| {
+                let sent = store
+                    .topic("jobs", TopicKind::Queue)
+                    .and_then(|jobs| jobs.send("k", "v"));
+                assert_eq!(sent.unwrap_err().kind(), klog::ErrorKind::CorruptState);
+            };
             assert!(warnings(&site, declare).contains("lost the directory of jobs-0"));
         }
         site.run(remedy, "");
@@ -119,7 +124,13 @@ fn a_repair_accepts_a_lost_topic_before_the_next_start() {
     fs::remove_dir_all(site.path("d/jobs-0")).unwrap();
     site.run("repair d --apply", "");
     assert_eq!(warnings(&site, |_| {}), "");
-    site.run("copy d b --prune", "removed jobs-0");
+    // The topic is empty, and keeps its log end offset. The backup keeps its records.
+    site.run("ls d", "jobs-0");
+    site.refuse("copy d b --prune", "--force");
+    assert_eq!(count(&site, "b", "jobs"), 3);
+    let store = site.open();
+    let jobs = store.topic("jobs", TopicKind::Queue).unwrap();
+    assert_eq!(jobs.send("k", "v").unwrap().offset.0, 3);
 }
 
 #[test]

@@ -58,8 +58,9 @@ fn a_loss_is_reported_until_a_repair_and_kept_out_of_the_backup_until_it_is_forc
             site.feed(
                 "status d",
                 "",
-                0,
-                "attention: samples-0: it has lost the segment",
+                // Without its oldest segment the topic still works.
+                i32::from(place > 0),
+                "attention: samples-0: it has lost",
             );
             let advice = site.feed("verify d", "", 1, "`klog repair`, which accepts the loss");
             assert!(!advice.contains("replica"), "{advice}");
@@ -77,17 +78,17 @@ fn a_loss_is_reported_until_a_repair_and_kept_out_of_the_backup_until_it_is_forc
 }
 
 #[test]
-fn a_segment_can_be_put_back_until_the_next_start() {
+fn a_segment_can_be_put_back_unless_its_topic_was_served_without_it() {
     let (site, segments) = backed_up();
-    for (is_started, code) in [(false, 0), (true, 1)] {
-        fs::rename(&segments[1], site.path("aside")).unwrap();
+    for (place, is_started, code) in [(1, false, 0), (1, true, 0), (0, false, 0), (0, true, 1)] {
+        fs::rename(&segments[place], site.path("aside")).unwrap();
         if is_started {
             site.open();
         }
-        fs::rename(site.path("aside"), &segments[1]).unwrap();
+        fs::rename(site.path("aside"), &segments[place]).unwrap();
         site.feed("copy d b", "", code, "");
     }
-    site.open();
+    site.run("repair d --apply", "");
     site.feed("copy d b --force", "", 0, "");
     fs::remove_file(&segments[1]).unwrap();
     site.feed("copy d b", "", 1, "a segment that the source has lost");

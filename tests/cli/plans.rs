@@ -110,6 +110,7 @@ fn check(line: &str, plan: &Run, name: &str, had: &[(i64, &str)], lost: &[(i64, 
             assert_eq!(lost, planned(&|_, key| count > 0 && key == "k1"));
         }
         "clean" => assert_eq!(count, difference(" read=", " written=")),
+        "repair" if !line.contains("--truncate") => assert_eq!(count, 0),
         "repair" => assert_eq!(count, difference("truncate_records=", "salvage_records=")),
         verb => {
             let range = said(" start=").unwrap_or(0)..said(" end=").unwrap_or(i64::MAX);
@@ -146,6 +147,7 @@ fn each_verb_removes_exactly_the_records_in_its_plan() {
             "delete-topic t".to_owned(),
             "erase t --key k1".to_owned(),
             "repair t".to_owned(),
+            "repair t --truncate".to_owned(),
             format!(
                 "retain --config t:retention.ms={} --now-ms {} --dry-run",
                 at + 1,
@@ -197,7 +199,12 @@ fn a_verb_without_a_plan_truncates_no_other_log_either() {
         assert_eq!(run(&home, line).code, 0);
         assert_eq!(records(&home), before, "{line}");
     }
-    assert_eq!(run(&home, "recover").code, 0);
+    assert_eq!(run(&home, "recover").code, 1);
+    assert_eq!(records(&home), before);
+    assert_eq!(
+        run(&home, "recover --config klog.on.corruption=truncate").code,
+        0
+    );
     assert!(records(&home).len() < before.len());
 }
 

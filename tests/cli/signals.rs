@@ -206,11 +206,9 @@ fn place() -> Place {
 
 /// Records without their offsets; none if there is no such log.
 fn records(dir: &str) -> Vec<String> {
-    let run = klog(["cat", dir, "t-0"]);
+    let run = klog(["cat", dir, "t-0", "--skip-corrupt"]);
     assert!(
         run.code == 0
-            // The batch that `damaged` corrupts.
-            || run.stderr.contains("offset 140 is unreadable; resume at offset 141")
             || run.stderr.contains("UNKNOWN_TOPIC")
             || run.stderr.contains("LOG_DIR_NOT_FOUND"),
         "{}",

@@ -646,7 +646,7 @@ fn with_flipped_bit(is_clean: bool) -> (Site, PathBuf, Vec<u8>) {
 fn recovery_by_any_command_keeps_the_jobs_after_a_corrupt_one() {
     for is_clean in [true, false] {
         let (site, segment, content) = with_flipped_bit(is_clean);
-        site.refuse("recover d", "run `klog repair --salvage`");
+        site.refuse("recover d", "`klog repair --apply`");
         for line in [
             "retain d jobs --config retention.ms=1 --dry-run",
             "retain d jobs --config retention.ms=1",
@@ -655,10 +655,10 @@ fn recovery_by_any_command_keeps_the_jobs_after_a_corrupt_one() {
             "erase d jobs --key other --apply",
             "append d jobs-0 --keep-offsets",
         ] {
-            site.refuse(line, "run `klog repair");
+            site.refuse(line, "`klog repair --apply`");
             assert!(std::fs::read(&segment).unwrap() == content, "{line}");
         }
-        site.refuse("ls d", "run `klog repair --salvage`");
+        site.refuse("ls d", "`klog repair --apply`");
         site.run("cat d jobs --skip-corrupt", "job19");
         site.run("repair d --apply --quarantine q", "salvage_records=1\n");
         assert_eq!(site.run("cat d jobs", "job19").lines().count(), 19);
@@ -666,19 +666,23 @@ fn recovery_by_any_command_keeps_the_jobs_after_a_corrupt_one() {
 }
 
 #[test]
-fn a_corrupt_topic_is_truncated_on_request_or_outside_a_store() {
-    for (line, is_store) in [
-        ("repair d --truncate --apply --quarantine q", true),
-        ("recover d --config klog.on.corruption=truncate", true),
-        ("repair d --apply --quarantine q", false),
-        ("recover d", false),
+fn a_corrupt_topic_is_truncated_only_on_request() {
+    for (line, is_store, records) in [
+        ("repair d --truncate --apply --quarantine q", true, 1),
+        ("recover d --config klog.on.corruption=truncate", true, 1),
+        ("repair d --truncate --apply --quarantine q", false, 1),
+        ("repair d --apply --quarantine q", false, 19),
     ] {
         let (site, ..) = with_flipped_bit(true);
         if !is_store {
             std::fs::remove_file(site.path("d/klog.store")).unwrap();
         }
         site.run(line, "");
-        assert_eq!(site.run("cat d jobs", "job00").lines().count(), 1, "{line}");
+        assert_eq!(
+            site.run("cat d jobs", "job00").lines().count(),
+            records,
+            "{line}"
+        );
     }
 }
 

@@ -484,7 +484,7 @@ fn every_spelling_of_a_path_gives_the_same_answers_and_the_same_repair() {
 }
 
 #[test]
-fn only_the_active_segment_of_an_open_directory_may_lack_its_indexes() {
+fn only_the_segments_of_an_open_or_crashed_directory_may_lack_their_indexes() {
     let home = Home::new().set("internal.segment.bytes", 400);
     // The command and the library's job must agree.
     let is_intact = || {
@@ -508,7 +508,8 @@ fn only_the_active_segment_of_an_open_directory_may_lack_its_indexes() {
     let active = home.sizes(".log").last().unwrap().0;
     for (base, is_clean, passes) in [
         (active, true, false),
-        (0, false, false),
+        (0, true, false),
+        (0, false, true),
         (active, false, true),
     ] {
         for kind in ["index", "timeindex"] {

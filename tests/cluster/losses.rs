@@ -168,3 +168,19 @@ fn a_store_that_lacks_only_commits_needs_an_override() {
     fs::remove_dir_all(site.path("d/__consumer_offsets-0")).unwrap();
     site.expect(&push, 1, "its lost committed offsets");
 }
+
+#[test]
+fn a_pull_reports_what_its_directory_has_lost() {
+    let site = Site::new();
+    site.kafka("create shrunk 1 retention.ms=-1");
+    site.kafka("produce shrunk-0 none plain 0 20");
+    site.run("pull d shrunk -b");
+    let segment = site.path(&format!("d/shrunk-0/{:020}.log", 0));
+    let bytes = fs::read(&segment).unwrap();
+    fs::remove_file(&segment).unwrap();
+    site.expect("pull d shrunk -b", 1, "it has lost");
+    fs::write(&segment, bytes).unwrap();
+    site.expect("pull d shrunk -b", 0, " end=20");
+    fs::remove_dir_all(site.path("d/shrunk-0")).unwrap();
+    site.expect("pull d shrunk -b", 1, "shrunk-0 is missing");
+}

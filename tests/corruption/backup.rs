@@ -78,10 +78,11 @@ fn only_a_whole_copy_has_the_brokers_metadata() {
 fn a_deleted_log_is_reported_and_pruned_on_request() {
     run("fill s 1 9; echo x | klog append s u-0 --create --template %v; klog copy s b; rm -r s/u-0
         fails klog copy s b --prune; said 'u-0 is missing'; [ -d b/u-0 ]; klog repair s --apply
+        fails klog copy s b --prune; [ -s b/u-0/$first.log ]; klog delete-topic s u --apply
         klog copy s b >out 2>&1; said 'u-0.*--prune'; [ -d b/u-0 ]
         cp -a s bad; spoil bad/t-0/$first.log 70; fails klog copy bad b --prune; [ -d b/u-0 ]
         klog copy s b --prune >out; said 'removed u-0'; [ ! -e b/u-0 ]; klog verify b
-        rm -r s/t-0; klog recover s; fails klog copy s b --prune; klog copy s b >out 2>&1; said 'no logs'; [ -d b/t-0 ]");
+        klog delete-topic s t --apply; fails klog copy s b --prune; klog copy s b >out 2>&1; said 'no logs'; [ -d b/t-0 ]");
 }
 
 #[test]

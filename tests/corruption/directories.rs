@@ -87,7 +87,7 @@ fn an_unreadable_partition_does_not_stop_verify() {
 
 #[test]
 fn read_only_commands_claim_no_change() {
-    run("rm d/ledger-0/$first.timeindex; touch d/ledger-0/{$first.log.cleaned,00000000000000000007.index}
+    run("rm d/ledger-0/$first.timeindex; touch d/ledger-0/{$first.log.cleaned,00000000000000007777.index}
         for command in 'ls d' 'dump d' 'stat d' 'cat d ledger-0' 'copy d b' 'retain d --dry-run --config ledger:retention.ms=1'; do
             klog $command 2>out >/dev/null; said 'would remove'; never 'repaired|removed|rebuilt'
         done

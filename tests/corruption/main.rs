@@ -13,7 +13,10 @@
 mod support;
 
 mod backup;
+mod crashed;
+mod damage;
 mod directories;
+mod losses;
 mod opening;
 mod readers;
 mod sample;

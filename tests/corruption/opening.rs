@@ -51,7 +51,7 @@ fn later_segments_are_saved_and_outlive_a_restart() {
 
 #[test]
 fn the_fail_policy_changes_nothing_but_accepts_a_torn_write() {
-    assert_fails_unchanged(&flipped(1, 0), "fail", "klog.on.corruption=fail");
+    assert_fails_unchanged(&flipped(1, 0), "fail", "`klog repair --apply`");
     let disk = Disk::healthy();
     disk.edit(&segment(2, "log"), |bytes| {
         bytes.truncate(bytes.len() - 100);

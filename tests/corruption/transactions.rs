@@ -270,3 +270,24 @@ fn a_committed_reader_reports_a_transaction_that_may_have_lost_its_marker() {
         assert_eq!(committed(&manager), [0, 1, 3, 4]);
     }
 }
+
+#[test]
+fn a_lost_segment_never_lets_the_next_commit_cover_the_transaction_that_it_ended() {
+    let home = Home::new().with_klog_defaults();
+    let manager = home.open();
+    for steps in [&["T 1/0 0+1"][..], &["A 1/0 0"], &["T 1/0 1+1", "C 1/0 0"]] {
+        if t0(&manager).end_offset() > Offset::ZERO {
+            t0(&manager).roll().unwrap();
+        }
+        for text in steps {
+            step(text).append(&t0(&manager)).unwrap();
+        }
+    }
+    manager.close().unwrap();
+    for name in ["1.log", "1.txnindex"] {
+        home.remove(name);
+    }
+    let run = klog(["repair", "--apply", home.dir.to_str().unwrap()]);
+    assert_eq!(run.code, 0, "{run:?}");
+    assert_eq!(committed(&home.open()), [2]);
+}

@@ -113,16 +113,16 @@ fn open(kind: &str, opener: &str) -> String {
 const EXPECTED: &str = "\
 damage            | default | fail    | salvage | replica | truncate| kafka   | reader
 torn write        | 29/29   | 29/29   | 29/29   | 29/29   | 29/29   | 29/29   | 29/29
-unsynced hole     | 26/26   | fails   | 28/30   | 28/30   | 26/26   | 26/26   | 26/26!
-flipped bit       | 22/22   | fails   | 29/30   | 29/30   | 22/22   | 22/22   | 22/22!
-tail cut in batch | 25/25   | fails   | 25/30   | 25/30   | 25/25   | 25/25   | 25/25!
-tail cut          | 25/25   | 25/25   | 25/25   | 25/25   | 25/25   | 25/25   | 25/25
-middle cut        | 25/30   | 25/30   | 25/30   | 25/30   | 25/30   | 25/30   | 25/30
-middle removed    | 20/30   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30
-last removed      | 20/20   | 20/20   | 20/20   | 20/20   | 20/20   | 20/20   | 20/20
+unsynced hole     | 26/26   | fails   | 28/30   | 26/26   | 26/26   | 26/26   | 26/26!
+flipped bit       | fails   | fails   | 29/30   | 22/22   | 22/22   | 22/22   | 22/22!
+tail cut in batch | fails   | fails   | 25/30   | 25/25   | 25/25   | 25/25   | 25/25!
+tail cut          | fails   | fails   | 25/30   | 25/25   | 25/25   | 25/25   | fails
+middle cut        | fails   | fails   | 25/30   | 15/15   | 25/30   | 25/30   | fails
+middle removed    | fails   | fails   | 20/30   | 10/10   | 20/30   | 20/30   | fails
+last removed      | fails   | fails   | 20/30   | 20/20   | 20/20   | 20/20   | fails
 oldest removed    | 20/30   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30
-oldest of table   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30
-folder removed    | no log  | no log  | no log  | no log  | no log  | no log  | no log
+oldest of table   | fails   | fails   | 20/30   | 0/0     | 20/30   | 20/30   | fails
+folder removed    | fails   | fails   | 0/30    | 0/30    | no log  | no log  | fails
 ";
 
 #[test]

@@ -1,4 +1,4 @@
-//! After a malformed log start offset checkpoint, deleted records are readable again. Their open transactions must hold back
+//! After a malformed log start offset checkpoint in a log without a manifest, deleted records are readable again. Their open transactions must hold back
 //! committed reads, also if a producer snapshot was rebuilt without them.
 
 use std::sync::Arc;
@@ -30,6 +30,7 @@ fn log_with_deleted_transaction() -> Home {
 }
 
 fn corrupt_checkpoint(home: &Home) {
+    home.remove(crate::crash::MANIFEST);
     std::fs::write(
         home.dir.join("log-start-offset-checkpoint"),
         "0\n1\nt 0 s\n",

@@ -222,6 +222,12 @@ pub(crate) const TARGETS: &[Target] = &[
         mutations: 200,
     },
     Target {
+        name: "siblings",
+        body: own_files::siblings,
+        seeds: own_files::siblings_seeds,
+        mutations: 200,
+    },
+    Target {
         name: "journal",
         body: journal::body,
         seeds: journal::seeds,

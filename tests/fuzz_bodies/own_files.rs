@@ -1,5 +1,5 @@
-//! The files that klog adds to a log directory: `klog.properties`, `klog.writers`, `klog.incomplete`, `klog.outdated`, `klog.limit`, the roll
-//! marker, the manifest, `klog.inventory` and the note of a move.
+//! The files that klog adds to a log directory: `klog.properties`, `klog.writers`, `klog.incomplete`, `klog.outdated`, `klog.limit`,
+//! `klog.dirs`, the roll marker, the manifest, `klog.inventory` and the note of a move.
 //!
 //! A checksum would reject nearly every mutation, so the first byte of an input can ask for a correct one to be appended.
 
@@ -347,7 +347,7 @@ pub(super) fn limit_seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Input: flags, the file. The log keeps its records, and an open neither finds nor forgets a loss.
+/// Input: flags, the file. The log keeps its records unless the file has a log start offset, and an open neither finds nor forgets a loss.
 pub(super) fn manifest(data: &[u8]) {
     use klog::unstable::{Evidence, lost_segments};
 
@@ -361,16 +361,60 @@ pub(super) fn manifest(data: &[u8]) {
         &content,
     );
     let lost = || lost_segments(&disk, LOG_DIR.as_ref(), Evidence::Manifest).unwrap();
+    let states_start =
+        unsealed(&content).is_some_and(|body| body.windows(6).any(|word| word == b"start "));
     let before = lost();
     assert!(before.is_empty() || unsealed(&content).is_some());
+    let segment = format!("{LOG_DIR}/{:020}.log", 10);
+    let records = get(&disk, &segment);
     let manager = open(&disk);
-    assert_eq!(log_of(&manager).end_offset(), Offset(10 + RECORDS));
+    match manager.log(&partition()) {
+        Ok(log) => assert!(log.end_offset() == Offset(10 + RECORDS) || states_start),
+        Err(error) => {
+            assert_eq!(error.kind(), ErrorKind::CorruptState);
+            assert!(before.iter().any(|lost| !lost.is_accepted));
+        }
+    }
     manager.close().unwrap();
+    assert!(get(&disk, &segment) == records || states_start);
     assert_eq!(lost(), before);
 }
 
 pub(super) fn manifest_seeds() -> Vec<Vec<u8>> {
-    let stored = &include_bytes!("../data/manifest-v1")[..];
+    let files = [
+        &include_bytes!("../data/manifest-v1")[..],
+        include_bytes!("../data/manifest-v2"),
+    ];
+    let mut seeds = Vec::new();
+    for stored in files {
+        seeds.push([&[0], stored].concat());
+        seeds.push([&[SEAL], unsealed(stored).unwrap()].concat());
+    }
+    seeds
+}
+
+/// Input: flags, the file. Its directory is served, and an empty one beside it is offline only if the file is intact.
+pub(super) fn siblings(data: &[u8]) {
+    let mut choices = Choices(data);
+    let content = content_of(choices.u8(), choices.0);
+    let disk = SimFs::new();
+    put_segment(&disk, LOG_DIR, 0);
+    put(&disk, &format!("{DIR}/klog.dirs"), &content);
+    disk.create_dir("/b".as_ref()).unwrap();
+    let is_offline = || {
+        let manager = open_dirs(&disk, &[DIR, "/b"]);
+        assert_eq!(log_of(&manager).end_offset(), Offset(RECORDS));
+        let is_offline = manager.dirs()[1].failure.is_some();
+        manager.close().unwrap();
+        is_offline
+    };
+    let was_offline = is_offline();
+    assert!(!was_offline || unsealed(&content).is_some());
+    assert!(was_offline || !is_offline());
+}
+
+pub(super) fn siblings_seeds() -> Vec<Vec<u8>> {
+    let stored = &include_bytes!("../data/klog-v1.dirs")[..];
     vec![
         [&[0], stored].concat(),
         [&[SEAL], unsealed(stored).unwrap()].concat(),

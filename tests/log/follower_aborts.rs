@@ -39,9 +39,13 @@ fn committed(log: &Arc<Log>) -> Vec<i64> {
 }
 
 /// Verifies a copy, because a running owner may be changing the indexes of its active segment.
-fn is_damaged(home: &Home) -> bool {
+fn has_wrong_index(home: &Home) -> bool {
     let copy = home.copied();
-    verify(&RealFs, &copy.dir, None).unwrap().is_damaged()
+    // The copy of an open log counts as crashed, and recovery would rebuild the index. So the finding is only a note.
+    let flaws = verify(&RealFs, &copy.dir, None).unwrap().flaws;
+    flaws
+        .iter()
+        .any(|flaw| flaw.path.extension() == Some("txnindex".as_ref()))
 }
 
 #[test]
@@ -78,9 +82,9 @@ fn verify_accepts_that_offset_only_where_the_next_transaction_starts() {
     let manager = home.open();
     let log = t0(&manager);
     follow(&log, &["T 1/0 0+1", "A 1/0 0", "P 1", "T 2/0 0+1"]);
-    assert!(!is_damaged(&home));
+    assert!(!has_wrong_index(&home));
     manager.truncate_to(&log, Offset(2)).unwrap();
-    assert!(is_damaged(&home));
+    assert!(has_wrong_index(&home));
     follow(&log, &["T 3/0 0+1", "T 2/0 0+1"]);
-    assert!(is_damaged(&home));
+    assert!(has_wrong_index(&home));
 }

@@ -55,6 +55,17 @@ impl Dirs {
         self.try_open().unwrap()
     }
 
+    /// As Kafka, it serves what is left of a log.
+    fn open_truncating(&self) -> Manager {
+        let mut config = ConfigSet::broker();
+        config.set("klog.on.corruption", "truncate").unwrap();
+        Manager::open(ManagerOptions::new(
+            self.paths.clone(),
+            Arc::new(config.resolve().unwrap()),
+        ))
+        .unwrap()
+    }
+
     fn file(&self, dir: usize, name: &str) -> PathBuf {
         self.paths[dir].join(name)
     }
@@ -206,7 +217,7 @@ fn a_directory_that_cannot_be_used_fails_alone_and_keeps_every_byte() {
             [0, 1, 2, 3, 4]
         );
         let absent = manager.log(&name("b-0")).unwrap_err();
-        assert_eq!(absent.kind(), ErrorKind::UnknownTopicOrPartition, "{what}");
+        assert_eq!(absent.kind(), ErrorKind::DirOffline, "{what}");
         // It may lie in the directory that is offline: a second, empty one must not be made.
         let refused = manager
             .get_or_create_log(&name("b-0"), &CreateOptions::default())
@@ -411,7 +422,7 @@ fn d57_a_log_that_did_not_load_is_loaded_when_it_can_be() {
     dirs.make(&manager, 0, "b-0", 3);
     manager.close().unwrap();
     let (log_file, bytes) = dirs.spoil("a-0");
-    let manager = dirs.open();
+    let manager = dirs.open_truncating();
     let partition = name("a-0");
     let first = manager.log(&partition).unwrap_err();
     let again = manager.retry_log(&partition).unwrap_err();
@@ -490,7 +501,7 @@ fn d55_what_lies_where_a_log_is_made_is_loaded_as_after_a_crash() {
     manager.close().unwrap();
     let files = dirs.file(0, "a-0");
     fs::rename(&files, dirs.root.path().join("aside")).unwrap();
-    let manager = dirs.open();
+    let manager = dirs.open_truncating();
     // Somebody puts it there while the directory is open, its last batch torn.
     let torn = dirs.root.path().join("aside/00000000000000000000.log");
     let bytes = fs::read(&torn).unwrap();
@@ -522,4 +533,48 @@ fn a_missing_directory_is_made_only_when_that_is_asked_for() {
     log(&manager, "a-0");
     manager.close().unwrap();
     assert!(missing.join(CLEAN_MARKER).exists());
+}
+
+#[test]
+fn an_empty_mount_point_is_offline_until_a_program_opens_without_it() {
+    let mut dirs = Dirs::new(2);
+    let manager = dirs.open();
+    dirs.make(&manager, 0, "a-0", 5);
+    dirs.make(&manager, 1, "b-0", 5);
+    manager.close().unwrap();
+    let unmounted = dirs.root.path().join("unmounted");
+    fs::rename(&dirs.paths[1], &unmounted).unwrap();
+    fs::create_dir(&dirs.paths[1]).unwrap();
+    let check_offline = |dirs: &Dirs| {
+        let manager = dirs.open();
+        assert_eq!(failures(&manager), [None, Some(ErrorKind::DirOffline)]);
+        assert_eq!(
+            manager.log(&name("b-0")).unwrap_err().kind(),
+            ErrorKind::DirOffline
+        );
+        assert!(
+            manager
+                .get_or_create_log(&name("b-0"), &CreateOptions::default())
+                .is_err()
+        );
+        fill(&log(&manager, "a-0"), 1);
+        manager.close().unwrap();
+        assert_eq!(fs::read_dir(&dirs.paths[1]).unwrap().count(), 0);
+    };
+    check_offline(&dirs);
+    // The command does not drop a directory that it is not given.
+    support::command::recover(&dirs.paths[0]);
+    check_offline(&dirs);
+
+    fs::rename(&unmounted, &dirs.paths[1]).unwrap();
+    let manager = dirs.open();
+    assert_eq!(offsets(&log(&manager, "b-0"), 0).len(), 5);
+    manager.close().unwrap();
+
+    fs::remove_dir_all(&dirs.paths[1]).unwrap();
+    fs::create_dir(&dirs.paths[1]).unwrap();
+    let replaced = dirs.paths.pop().unwrap();
+    dirs.open().close().unwrap();
+    dirs.paths.push(replaced);
+    assert_eq!(failures(&dirs.open()), [None, None]);
 }

@@ -253,7 +253,7 @@ fn verify_reports_a_segment_that_a_released_manifest_lists_as_lost() {
             std::fs::remove_file(dir.join(format!("{base:020}.{extension}"))).unwrap();
         }
         let verified = verify(&fixture.dir);
-        let loss = format!("has lost the segment with offsets {offsets}");
+        let loss = format!("has lost all or part of the segment with offsets {offsets}");
         assert_eq!(verified.code, 1, "{verified:?}");
         assert!(verified.stdout.contains(&loss), "{verified:?}");
 

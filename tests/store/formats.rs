@@ -407,7 +407,7 @@ fn a_released_store_warns_of_a_removed_segment_but_not_of_an_accepted_loss() {
         let warnings = |log: &str| warnings_about(&format!("{}/{log}", sim.dir)).concat();
         let warning = warnings("samples-0");
         assert!(
-            warning.contains("it has lost the segment with offsets 42..44"),
+            warning.contains("it has lost all or part of the segment with offsets 42..44"),
             "{warning}"
         );
         assert_eq!(warnings("thinned-0"), "");

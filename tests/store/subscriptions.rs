@@ -346,6 +346,13 @@ fn a_group_that_has_lost_its_offsets_skips_no_record() {
         std::fs::remove_dir_all(dir.path().join("__consumer_offsets-0")).unwrap();
 
         let store = open();
+        let refused = from_latest(&store.topic("q", kind).unwrap()).map(drop);
+        assert_eq!(refused.unwrap_err().kind(), ErrorKind::CorruptState);
+        store.close().unwrap();
+
+        let mut options = limited(8 << 20);
+        options.salvage = true;
+        let store = Store::open_with(dir.path(), &options, &soon()).unwrap();
         let topic = store.topic("q", kind).unwrap();
         assert_eq!(drain(&from_latest(&topic).unwrap()).len(), 4, "{kind}");
         topic.delete_group("g", NOW).unwrap();

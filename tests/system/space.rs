@@ -208,7 +208,10 @@ fn a_recovery_on_a_full_disk_ends_with_the_same_files() {
 
 #[test]
 fn a_stale_recovery_point_is_replaced_before_the_first_append() {
-    let (home, disk) = (home(), SimFs::new());
+    let (home, disk) = (
+        home().set_broker("klog.on.corruption", "truncate"),
+        SimFs::new(),
+    );
     fill_segments(&t0(&open(&home, &disk)), 1);
     let path = home.dir.join(checkpoint::RECOVERY_POINT_FILE);
     replace_file(&disk, &path, b"0\n1\nt 0 99\n").unwrap();
@@ -238,7 +241,10 @@ fn retention_on_roll_frees_a_full_disk_at_the_first_append() {
 #[test]
 fn corrupt_bytes_are_truncated_unsaved_only_if_they_were_not_flushed() {
     for is_flushed in [false, true] {
-        let (home, disk) = (home(), SimFs::new());
+        let (home, disk) = (
+            home().set_broker("klog.on.corruption", "truncate"),
+            SimFs::new(),
+        );
         let manager = open(&home, &disk);
         fill_segments(&t0(&manager), 1);
         if is_flushed {

@@ -19,7 +19,9 @@ use crate::format::writer_history::{self, WriterHistory};
 use crate::format::{epoch_checkpoint, log_properties, partition_metadata};
 use crate::inspect::verify::kraft::{QUORUM_STATE, check_snapshot, snapshot_end};
 use crate::inspect::view::{Lineage, View};
-use crate::io::{Audience, EntryKind, File, FileSystem, OpenMode, OverlayFs, read_file};
+use crate::io::{
+    Audience, EntryKind, File, FileSystem, OpenMode, OverlayFs, SMALL_FILE_BYTES_MAX, read_file,
+};
 use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 use crate::log::{Finding, FindingKind, Log, PropertiesFile, read_writer_history, with_limits};
 use crate::types::{Offset, TimestampMs, TopicPartition, to_usize};
@@ -359,7 +361,14 @@ impl CapturedLog {
     fn add_whole_file(&mut self, fs: &dyn FileSystem, name: &OsStr) -> Result<()> {
         let path = self.dir.join(name);
         let (file, stat) = (fs.open(&path, OpenMode::Read)?, fs.stat(&path)?);
-        let open = OpenFile::new(file, stat.len, stat.modified)?;
+        // A small file of an absurd size is corrupt. Its start is enough to fail the restored log in the same way.
+        let is_small = SegmentFile::parse(name).is_none() || is_disguised(name);
+        let len = if is_small {
+            stat.len.min(SMALL_FILE_BYTES_MAX + 1)
+        } else {
+            stat.len
+        };
+        let open = OpenFile::new(file, len, stat.modified)?;
         let name = name.to_string_lossy().into_owned();
         self.files.push((name, Content::Open(open)));
         Ok(())

@@ -212,7 +212,11 @@ impl Name {
 
 /// Selects the named logs of the directories, or all logs without names. The selected partitions are sorted.
 pub(crate) fn logs(dirs: Vec<PathBuf>, names: &[Name]) -> Result<Selection> {
-    let all = partitions(&dirs)?;
+    let mut all = partitions(&dirs)?;
+    // A topic that has lost a partition must not look whole. The command reports why that partition does not load.
+    for dir in &dirs {
+        all.extend(klog::unstable::lost_logs(&RealFs, &dirs, dir)?);
+    }
     let mut only = SortedSet::new();
     for name in names {
         let of_topic: Vec<_> = all

@@ -101,7 +101,7 @@ const BROKER: &str = "
     klog.defaults STRING application - -
     klog.unmanaged.topics STRING ignore - -
     klog.verify.on.open BOOLEAN false - -
-    klog.on.corruption STRING truncate - -
+    klog.on.corruption STRING fail - -
     klog.retention.on.roll BOOLEAN true - -
     klog.dir.max.bytes LONG -1 -1 -
     klog.on.full STRING null - - dyn

@@ -28,7 +28,7 @@ use crate::format::names::{CLUSTER_METADATA_TOPIC, DirKind, classify_dir, parse_
 use crate::format::{incomplete, meta_properties};
 use crate::io::{DirEntry, EntryKind, FileSystem, exists};
 use crate::log::manifest_file::{Evidence, lost_segments};
-use crate::manager::{BrokerView, StoredTopics, read_incomplete};
+use crate::manager::{BrokerView, StoredTopics, empty_mount_points, lost_logs, read_incomplete};
 use crate::sorted::{OrderBy, SortedSet};
 use crate::types::TopicPartition;
 use words::{DUPLICATE, EPOCHS, FOREIGN, INCOMPLETE, LEFTOVER, UNREADABLE, Words};
@@ -73,6 +73,11 @@ pub struct Flaw {
 }
 
 impl Flaw {
+    /// Whether a crash explains it. So could damage, which only a repair can rule out.
+    pub(crate) fn needs_recovery(&self) -> bool {
+        self.cost == words::NEEDS_RECOVERY.cost
+    }
+
     /// Whether it is about leader epochs, which the batches tell as well.
     pub(crate) fn is_of_epochs(&self) -> bool {
         self.cost == EPOCHS.cost || self.path.ends_with(crate::format::epoch_checkpoint::FILE)
@@ -158,6 +163,29 @@ struct Report {
     is_store: bool,
     /// Whether the current log has had its note about index entries in an older style.
     has_old_index: bool,
+    /// What the recovery after a crash does with the part of the current log that is being checked.
+    recovery: Recovery,
+}
+
+/// A finding is only a note if a crash explains it and recovery removes it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Recovery {
+    /// The shutdown was clean, or this part was synced.
+    Trusts,
+    /// Recovery derives the indexes, leader epochs and producer state of this part from its batches.
+    Rebuilds,
+    /// This part follows a torn write, so recovery removes it.
+    Truncates,
+}
+
+impl Recovery {
+    fn rebuilds_if(is_rebuilt: bool) -> Self {
+        if is_rebuilt {
+            Self::Rebuilds
+        } else {
+            Self::Trusts
+        }
+    }
 }
 
 impl Report {
@@ -169,6 +197,18 @@ impl Report {
         what: String,
         words: Words,
     ) {
+        let is_recovered = match self.recovery {
+            Recovery::Trusts => false,
+            Recovery::Rebuilds => {
+                words.is_of_derived_file() || path.ends_with(crate::format::epoch_checkpoint::FILE)
+            }
+            Recovery::Truncates => true,
+        };
+        let (severity, words) = if is_recovered && severity == Severity::Damage {
+            (Severity::Note, words::NEEDS_RECOVERY)
+        } else {
+            (severity, words)
+        };
         if self.last_path == path {
             self.of_last += 1;
         } else {
@@ -290,6 +330,7 @@ impl<'a> Run<'a> {
                 is_brokers: false,
                 is_store: false,
                 has_old_index: false,
+                recovery: Recovery::Trusts,
             },
         }
     }
@@ -301,7 +342,12 @@ impl<'a> Run<'a> {
         all.retain(self.selection.filter());
         let is_there = |partition: &TopicPartition| {
             let name = partition.to_string();
-            all.contains(partition) || dirs.iter().any(|dir| fs.stat(&dir.join(&name)).is_ok())
+            let is_lost =
+                |dir: &PathBuf| lost_logs(fs, dirs, dir).is_ok_and(|lost| lost.contains(partition));
+            all.contains(partition)
+                || dirs
+                    .iter()
+                    .any(|dir| fs.stat(&dir.join(&name)).is_ok() || is_lost(dir))
         };
         if let Some(missing) = only.iter().find(|partition| !is_there(partition)) {
             let dirs: Vec<_> = dirs.iter().map(|dir| dir.to_string_lossy()).collect();
@@ -312,6 +358,19 @@ impl<'a> Run<'a> {
             return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
         }
         if dirs.len() > 1 {
+            let paths = dirs
+                .iter()
+                .map(|dir| crate::io::absolute(dir))
+                .collect::<Result<Vec<_>>>()?;
+            for error in empty_mount_points(fs, &paths) {
+                let what = "the directory is empty, but its siblings know one in its place";
+                self.report.damage(
+                    error.path().unwrap_or(&dirs[0]),
+                    None,
+                    what,
+                    words::UNMOUNTED,
+                );
+            }
             let metadata = TopicPartition::new(CLUSTER_METADATA_TOPIC, 0);
             let metadata = Some(&metadata).filter(|_| only.is_empty());
             all.iter()
@@ -397,9 +456,11 @@ impl<'a> Run<'a> {
             self.unlisted.insert(extra.path);
         }
         report.partition = None;
+        listed.retain(|partition, _| includes(partition));
+        let is_live = self.dirs[index].is_live()?;
+        vanished::check(fs, &selection.dirs, dir, &listed, is_live, report)?;
         if selection.only.is_empty() {
-            let is_live = self.dirs[index].is_live()?;
-            vanished::check(fs, &selection.dirs, dir, &listed, is_live, report)?;
+            vanished::check_assigned(fs, &selection.dirs, dir, &listed, report)?;
         }
         entries.retain(|entry| {
             entry.kind == EntryKind::File
@@ -460,6 +521,7 @@ impl<'a> Run<'a> {
             report.verdict.flaws.truncate(listed);
             (report.verdict.looked, report.verdict.unlisted) = (looked, unlisted);
             (report.of_last, report.has_old_index) = (0, false);
+            report.recovery = Recovery::Trusts;
         };
         let checked = self.dirs[index].read(dir, partition, |view| {
             start_over(report);
@@ -493,6 +555,7 @@ impl<'a> Run<'a> {
             }
             partition::check(files, dir, files.list(dir)?, partition, &known, report)
         });
+        report.recovery = Recovery::Trusts;
         match checked {
             Ok(Some(())) => _ = self.seen.insert(partition.clone()),
             // Its owner has deleted or moved it.

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use super::segment::{self, Rank, Walk};
 use super::words::{
-    EPOCHS, GAP, IGNORED, LEFTOVER, MISSING, NO_ID, QUARANTINE, REBUILT, REMOVED, SMALL, STATE,
-    UNDER_WAY, Words,
+    EPOCHS, GAP, IGNORED, LEFTOVER, MISSING, MISSING_END, NEEDS_RECOVERY, NO_ID, QUARANTINE,
+    REBUILT, REMOVED, STATE, UNDER_WAY, Words,
 };
-use super::{Known, Report, small_files};
+use super::{Known, Recovery, Report, small_files};
 use crate::error::Result;
 use crate::format::epoch_checkpoint;
 use crate::format::names::{FileState, QUARANTINE_DIR, SegmentFile, SegmentFileKind};
@@ -58,6 +58,7 @@ pub(super) fn check(
     let Facts {
         is_live, is_clean, ..
     } = known.facts;
+    let is_crashed = !is_clean && !is_live;
     if is_live {
         entries.retain(|entry| {
             Path::new(&entry.name)
@@ -78,16 +79,22 @@ pub(super) fn check(
             if *kind == SegmentFileKind::Snapshot {
                 // A snapshot is written in place: before a roll, at a close and after a truncation.
                 if !is_live || *base < bases.iter().nth_back(1).copied().unwrap_or_default() {
+                    // A crash can tear one beyond the recovery point.
+                    let is_synced = Some(*base) < known.facts.recovery_point;
+                    report.recovery = Recovery::rebuilds_if(is_crashed && !is_synced);
                     small_files::producers(fs, &path, report)?;
+                    report.recovery = Recovery::Trusts;
                 }
             } else if !kinds.contains(&SegmentFileKind::Log)
                 && known.lost.iter().all(|lost| lost.offsets.start != *base)
             {
-                unless_live(is_live, &path, "an index without its log", MISSING, report);
+                // The manifest shows the real losses.
+                let what = "an index without its log";
+                unless_interrupted(known.facts, &path, what, MISSING, report);
             }
         }
     }
-    let lines = small_files::epochs(fs, dir, report)?;
+    let lines = small_files::epochs(fs, dir, is_crashed, report)?;
     let has_id = small_files::topic_id(fs, dir, report)?;
     let start = known.facts.log_start;
     let first = bases.first().copied().unwrap_or(Offset::ZERO);
@@ -98,7 +105,7 @@ pub(super) fn check(
         report.damage_unless(!is_clean, &path, what, if is_clean { MISSING } else { GAP });
     }
     if bases.is_empty() {
-        unless_live(is_live, dir, "there is no segment", MISSING, report);
+        unless_interrupted(known.facts, dir, "there is no segment", MISSING, report);
     }
     let cache = lines.as_ref().map(|lines| EpochCache::from_lines(lines));
     // Logs of old formats have none.
@@ -115,10 +122,13 @@ pub(super) fn check(
     let end = walk.expected;
     // A running owner trims the epochs before its checkpoint shows the new log start offset, and stores them after a full disk.
     if !walk.has_old && !is_live {
+        // These batches precede the part that recovery reads.
+        report.recovery = Recovery::Trusts;
         for (path, at, what) in walk.unknown_epochs.drain(..) {
             report.damage(&path, Some(at), what, EPOCHS);
         }
     }
+    report.recovery = Recovery::rebuilds_if(is_crashed);
     if !is_live {
         snapshots(dir, &files, active, end, walk.has_producers, report);
         epochs_and_id(dir, cache.as_ref(), has_id, &walk, report);
@@ -250,12 +260,12 @@ fn points(
         };
         let path = dir.parent().unwrap_or(dir).join(name);
         let what = format!("{partition} {offset} is beyond the log end offset {end}");
-        let words = if name == crate::format::checkpoint::LOG_START_FILE {
-            MISSING
+        // Records below the log start offset need not have been synced.
+        if Some(offset) <= known.facts.log_start {
+            unless_interrupted(known.facts, &path, what, MISSING, report);
         } else {
-            SMALL
-        };
-        unless_live(known.facts.is_live, &path, what, words, report);
+            unless_live(known.facts.is_live, &path, what, MISSING_END, report);
+        }
     }
 }
 
@@ -330,4 +340,19 @@ fn stops_broker(entry: &DirEntry) -> bool {
             .split('.')
             .next()
             .is_some_and(|offset| offset.parse::<i64>().is_err())
+}
+
+/// Reports damage, unless the owner is running or has crashed, and so may not have finished a change.
+fn unless_interrupted(
+    facts: Facts,
+    path: &Path,
+    what: impl Into<String>,
+    words: Words,
+    report: &mut Report,
+) {
+    if facts.is_clean || facts.is_live {
+        unless_live(facts.is_live, path, what, words, report);
+    } else {
+        report.note(path, None, what, NEEDS_RECOVERY);
+    }
 }

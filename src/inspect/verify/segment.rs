@@ -2,12 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
+use super::Recovery;
 use super::index::{OffsetCheck, TimeCheck, Zeros};
 use super::partition::unless_live;
 use super::txns::{Transactions, TxnCheck};
 use super::words::{
-    EPOCHS, GAP, LOST_TAIL, MAGIC, MISSING, ODD_OFFSETS, PREALLOCATED, REBUILT, UNDECODABLE,
-    UNSEEN, ZERO_TAIL,
+    EPOCHS, GAP, LOST_TAIL, MAGIC, MISSING, NEEDS_RECOVERY, ODD_OFFSETS, PREALLOCATED, REBUILT,
+    UNDECODABLE, UNSEEN, ZERO_TAIL,
 };
 use super::{Known, Report, index, txns};
 use crate::error::{ErrorKind, Result};
@@ -15,10 +16,12 @@ use crate::format::check::Defect;
 use crate::format::codec::Decompressor;
 use crate::format::control::{self, ABORT, COMMIT};
 use crate::format::decoder::RecordDecoder;
-use crate::format::names::SegmentFileKind;
+use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
+use crate::format::roll_marker;
 use crate::format::writer_history::WriterHistory;
 use crate::format::{legacy, log_properties, writer_history};
 use crate::io::{FileSystem, OpenMode, exists};
+use crate::log::verdict::{Damage, Policy, Verdict};
 use crate::segment::{BatchReader, Consumer, Corruption, Scanned, Step, path_of, proven_end};
 use crate::state::epochs::EpochCache;
 use crate::types::{MAX_RELATIVE_OFFSET, Offset};
@@ -118,11 +121,32 @@ pub(super) fn check(
     let len = file.len()?;
     report.verdict.looked.segments += 1;
     report.verdict.looked.bytes += len;
+    // klog does not recover a broker's KRaft log, which has no recovery point.
+    let is_kraft = dir.ends_with(format!("{CLUSTER_METADATA_TOPIC}-0"));
+    let is_crashed = !walk.known.facts.is_clean && !walk.known.facts.is_live && !is_kraft;
+    // Without a roll marker klog has synced every closed segment. A broker syncs them later, and then checkpoints that.
+    let may_be_unsynced = is_crashed
+        && (next_base.is_none()
+            || report.is_brokers && walk.known.facts.recovery_point.is_some()
+            || exists(fs, &dir.join(roll_marker::FILE))?);
+    if is_crashed
+        && report.recovery == Recovery::Trusts
+        && next_base.is_none_or(|next| next > walk.recovery_point)
+    {
+        report.recovery = Recovery::Rebuilds;
+    }
     if len > u64::from(MAX_RELATIVE_OFFSET) {
         let what = format!("{len} bytes, more than the {MAX_RELATIVE_OFFSET} of a segment");
         report.damage(&path, None, what, LOST_TAIL);
     }
     if base > walk.expected {
+        // Power loss has taken the end of a segment that was rolled before its sync.
+        if is_crashed
+            && walk.reaches(walk.recovery_point)
+            && exists(fs, &dir.join(roll_marker::FILE))?
+        {
+            report.recovery = Recovery::Truncates;
+        }
         let what = format!("offsets {}..{base} are missing before it", walk.expected);
         // Compaction takes the batches at a segment's end too.
         // An append too far from an empty segment's base begins another one.
@@ -176,6 +200,16 @@ pub(super) fn check(
                 report.note(&path, Some(lost.bytes.start), what, ZERO_TAIL);
             }
             Step::Corrupt(lost) => {
+                let is_synced = !may_be_unsynced
+                    || walk.writers.has_flushed_from(
+                        lost.offsets.start,
+                        walk.log_start,
+                        walk.recovery_point,
+                    );
+                let damage = Damage::of_range(is_synced, !lost.is_tail, lost.may_be_torn(&*file)?);
+                if Policy::FailIfProven.verdict(damage) == Verdict::Truncate {
+                    report.recovery = Recovery::Truncates;
+                }
                 is_whole = !lost.is_tail;
                 checks.corruption(&path, &lost, walk, report)?;
             }
@@ -240,7 +274,10 @@ impl Checks {
                 if entries.is_some() || log_bytes == 0 || exists(fs, path)? {
                     continue;
                 }
-                if !is_open {
+                if !is_open && !is_live && !walk.known.facts.is_clean {
+                    // A crash may have interrupted the segment's deletion.
+                    report.note(path, None, "the file is missing", NEEDS_RECOVERY);
+                } else if !is_open {
                     // It keeps them in memory while the disk is full.
                     is_skipped = is_live;
                     unless_live(is_live, path, "the file is missing", REBUILT, report);
@@ -372,9 +409,12 @@ impl Checks {
                     "the batch at offset {} has the leader epoch {epoch}, the checkpoint says {says}",
                     header.base_offset
                 );
-                if known.is_some() {
+                // The epochs of unsynced batches need not have been stored.
+                if report.recovery != Recovery::Trusts && from >= walk.recovery_point {
+                    report.note(path, Some(at), what, NEEDS_RECOVERY);
+                } else if known.is_some() {
                     report.damage(path, Some(at), what, EPOCHS);
-                } else if walk.unknown_epochs.len() < 20 {
+                } else if report.recovery == Recovery::Trusts && walk.unknown_epochs.len() < 20 {
                     walk.unknown_epochs.push((path.to_path_buf(), at, what));
                 }
             }

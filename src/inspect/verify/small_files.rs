@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use super::Report;
 use super::words::{
-    EPOCHS, GROUP, IGNORED, PROPERTIES, SMALL, STARTUP, STATE, STORE, UNREADABLE, WRITERS,
+    EPOCHS, GROUP, IGNORED, NEEDS_RECOVERY, PROPERTIES, SMALL, STARTUP, STATE, STORE, UNREADABLE,
+    WRITERS,
 };
 use crate::error::{ErrorKind, Result};
 use crate::format::checkpoint::{
@@ -249,6 +250,7 @@ pub(super) fn name_in_dir(path: &Path, entry: &DirEntry, report: &mut Report) {
                 journal::LOCK_FILE,
                 journal::USED_FILE,
                 dir_limit::FILE,
+                crate::format::siblings::FILE,
                 store_file::FILE,
                 store_file::OWNER_LOCK,
                 store_file::SOCKET,
@@ -272,6 +274,7 @@ pub(super) fn name_in_dir(path: &Path, entry: &DirEntry, report: &mut Report) {
 pub(super) fn epochs(
     fs: &dyn FileSystem,
     dir: &Path,
+    is_crashed: bool,
     report: &mut Report,
 ) -> Result<Option<Vec<EpochEntry>>> {
     let path = dir.join(epoch_checkpoint::FILE);
@@ -279,6 +282,11 @@ pub(super) fn epochs(
         return Ok(None);
     };
     match epoch_checkpoint::parse(&content) {
+        // Power loss leaves zeros in place of bytes that were not synced.
+        Err(e) if is_crashed && content.contains(&0) => {
+            report.note(&path, None, e.to_string(), NEEDS_RECOVERY);
+            Ok(None)
+        }
         Err(e) => {
             report.damage(&path, None, e.to_string(), STARTUP);
             Ok(None)

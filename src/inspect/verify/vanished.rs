@@ -9,7 +9,7 @@ use crate::format::checkpoint::Offsets;
 use crate::format::marker;
 use crate::format::names::CLUSTER_METADATA_TOPIC;
 use crate::io::{FileSystem, exists};
-use crate::manager::{BrokerView, present_logs};
+use crate::manager::{BrokerView, lost_logs, present_logs};
 use crate::types::Offset;
 
 /// Checks `dir`, one of `dirs`, whose checkpoints have the entries `listed`.
@@ -23,12 +23,14 @@ pub(super) fn check(
 ) -> Result<()> {
     let present = present_logs(fs, dirs)?;
     let is_clean = exists(fs, &dir.join(marker::FILE))?;
+    let lost = lost_logs(fs, dirs, dir)?;
     for (partition, offset) in listed {
         if present.contains(partition) {
             continue;
         }
         // An owner rewrites the checkpoints after a deletion, and a power cut can take a log that was never flushed.
-        let is_explained = is_live || !is_clean && *offset <= Offset::ZERO;
+        let is_explained =
+            !lost.contains(partition) && (is_live || !is_clean && *offset <= Offset::ZERO);
         let what = format!(
             "the directory is missing, but the checkpoints list {partition} at offset {offset}"
         );
@@ -41,8 +43,20 @@ pub(super) fn check(
         );
     }
     report.partition = None;
+    Ok(())
+}
+
+/// Notes the partitions that the metadata log in `dir`, if any, assigns to its broker, and that are neither `listed` nor present.
+pub(super) fn check_assigned(
+    fs: &dyn FileSystem,
+    dirs: &[PathBuf],
+    dir: &Path,
+    listed: &Offsets,
+    report: &mut Report,
+) -> Result<()> {
     let metadata = dir.join(format!("{CLUSTER_METADATA_TOPIC}-0"));
     if exists(fs, &metadata)? {
+        let present = present_logs(fs, dirs)?;
         let mut assigned = BrokerView::assigned(fs, dirs, &metadata);
         assigned
             .retain(|partition| !present.contains(partition) && !listed.contains_key(partition));

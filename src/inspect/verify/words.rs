@@ -7,10 +7,14 @@ pub(super) struct Words {
 }
 
 impl Words {
+    /// Whether the finding is about a file that recovery derives from the batches.
+    pub(super) fn is_of_derived_file(self) -> bool {
+        matches!(self, REBUILT | ABORTED | STATE)
+    }
+
     /// The same finding in a store, which has backups instead of replicas, and needs no broker.
     pub(super) fn in_store(self) -> Self {
         let mend = match self {
-            LOST_TAIL => "a backup; otherwise `klog repair`, which drops only the corrupt batches",
             UNDECODABLE => "a backup; `klog cat --skip-corrupt` reads the other records",
             ODD_OFFSETS => {
                 "`klog repair`, which restores the offsets where the neighbouring batches prove them; otherwise a backup"
@@ -19,13 +23,9 @@ impl Words {
             EPOCHS => "`klog repair`, which takes the epochs from the batches",
             NO_ID => "nothing to do; `klog adopt` adds the id if the store moves to a broker",
             GAP => "nothing to do, or a backup",
-            VANISHED => LOST_LOG.mend,
             _ => self.mend,
         };
         let cost = match self {
-            LOST_TAIL => {
-                "reads fail here, and the topic may not open; after a crash, an unfinished write is removed"
-            }
             ODD_OFFSETS => "reads fail here",
             NO_ID => "nothing: a store needs no topic id",
             _ => self.cost,
@@ -35,12 +35,24 @@ impl Words {
 }
 
 pub(super) const REMOVED: Words = Words {
-    cost: "these records are lost, and `klog copy` and `klog push --groups` do not replace a copy that has them",
-    mend: "a backup of the segment or of the store; otherwise `klog repair`, which accepts the loss",
+    cost: "these records are lost, the log may not open, and `klog copy` and `klog push --groups` do not replace a copy that has them",
+    mend: "a backup of the segment or of the log; otherwise `klog repair`, which accepts the loss",
 };
 pub(super) const LOST_TAIL: Words = Words {
-    cost: "reads fail here; recovery truncates the log at this batch, including later segments",
-    mend: "`klog repair` on a replica, which then fetches the rest from its leader; otherwise `klog repair --salvage`",
+    cost: "reads fail here, and the log may not open; a broker truncates it at this batch, including later segments",
+    mend: "a backup; otherwise `klog repair`, which drops only the corrupt batches, or truncates a replica",
+};
+pub(super) const MISSING_END: Words = Words {
+    cost: "the synced records up to this offset are lost, and the log does not open; a broker gives their offsets out again",
+    mend: "a backup of the log; otherwise `klog repair`, which accepts the loss",
+};
+pub(super) const NEEDS_RECOVERY: Words = Words {
+    cost: "no synced record: a crash has left it, and the next start recovers the log",
+    mend: "the next start, or `klog recover`",
+};
+pub(super) const UNMOUNTED: Words = Words {
+    cost: "the logs of that disk are not served, and were not checked",
+    mend: "mounting the disk; if it is lost, restoring a backup there",
 };
 pub(super) const PENDING: Words = Words {
     cost: "a broker or klog 0.2.0 would ignore the journal, and may lose these writes or parts of them",
@@ -185,7 +197,7 @@ pub(super) const UNLISTED: Words = Words {
 };
 pub(super) const VANISHED: Words = Words {
     cost: "the partition's records are lost, unless it was deleted or moved on purpose",
-    mend: "restoring it from a backup or a replica; otherwise nothing, and the next start drops the entry",
+    mend: "restoring it from a backup or a replica; otherwise `klog repair`, which accepts the loss",
 };
 pub(super) const ELSEWHERE: Words = Words {
     cost: "nothing if another log directory holds it; otherwise the broker starts it empty",

@@ -110,6 +110,26 @@ impl Log {
             .at_offset(first))
     }
 
+    /// Returns an offset that the batches still reach after a truncation to `target`: their end, if that is cheap to find.
+    pub(crate) fn end_after_truncation(&self, target: Offset) -> Result<Offset> {
+        let start_of_batch = |offset| match self.consistently(|| self.reader.start_of_batch(offset))
+        {
+            Err(e) if e.is_corrupt_data() => Ok(None),
+            found => found.map(Some),
+        };
+        if let Some(first) = start_of_batch(target)? {
+            let first = first.min(target);
+            // Compaction may have left no batch at the offset before the first removed one.
+            if start_of_batch(first + -1)?.is_some_and(|previous| previous < first) {
+                return Ok(first);
+            }
+        }
+        let segments = self.segments();
+        Ok(segments
+            .floor(target)
+            .map_or(Offset::ZERO, |segment| segment.base_offset()))
+    }
+
     /// Removes the batches from `target` on, where `target` is below the log start offset. The log is then empty, and keeps its log
     /// start offset.
     pub(crate) fn truncate_deleted(&self, target: Offset) -> Result<bool> {

@@ -123,8 +123,8 @@ impl DirHealth {
                 Ok(Durable::Read(stored) | Durable::Written(stored)) if *stored == content => {
                     return Ok(());
                 }
-                Err(e) if urgency == Urgency::AtClose => return Err(e),
-                // The file differs, is missing, or has unknown content, so it is replaced. So is an unreadable one, except at shutdown.
+                Err(e) if urgency == Urgency::AtClose && e.is_io() => return Err(e),
+                // The file differs, is missing, is oversized, or has unknown content, so it is replaced. So is an unreadable one, except at shutdown.
                 _ => {}
             }
         }

@@ -112,7 +112,7 @@ impl Shared {
         matches!(self.corruption.custody, Custody::Only(_))
     }
 
-    pub(super) fn corruption(&self) -> &CorruptionRules {
+    pub(crate) fn corruption(&self) -> &CorruptionRules {
         &self.corruption
     }
 }

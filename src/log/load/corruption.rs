@@ -1,25 +1,23 @@
 //! Applies `klog.on.corruption` and `klog.verify.on.open` while a log is loaded.
 //!
-//! Invalid bytes count as corruption if they had been flushed, or if intact data follows them. Otherwise they are the torn write of a
-//! crash. The policy is applied before anything is truncated.
+//! It gathers the evidence about invalid bytes, and applies the verdict of `src/log/verdict.rs` before anything is truncated.
 //!
 //! `Custody` says who is loading the log. Normal loading (`Custody::Quarantine`) saves the bytes in the *quarantine*, a subdirectory of
 //! the partition, before it truncates them. `klog repair` has saved them itself, and a dry run or a read-only open changes no file.
 //!
-//! To *salvage* a segment is to rewrite it without its corrupt batches, instead of truncating the log there. *Strict* recovery replaces
-//! the policy for logs that have no replica to restore records from: it truncates only what may be a torn write, and fails otherwise.
+//! To *salvage* a segment is to rewrite it without its corrupt batches, instead of truncating the log there.
 
 use std::path::Path;
 use std::sync::Arc;
 
 use super::quarantine::Quarantine;
-use super::{LoadOptions, Loader, Restart};
-use crate::config::OnCorruption;
+use super::{Attempt, Interrupt, LoadOptions, Loader, Restart, SPARED};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
 use crate::io::FileSystem;
 use crate::log::salvage::Salvage;
 use crate::log::segments::with_limits;
+use crate::log::verdict::{CURES, Damage, Policy, Verdict};
 use crate::log::{Custody, FindingKind, LoadNotes, Shutdown, read_writer_history};
 use crate::segment::{Consumer, Corruption, Segment};
 use crate::types::Offset;
@@ -41,7 +39,7 @@ impl Loader<'_> {
         &mut self,
         segment: &Segment,
         lost: &Corruption,
-    ) -> Result<Truncation> {
+    ) -> Attempt<Truncation> {
         let path = segment.path(SegmentFileKind::Log);
         let mut later = self
             .segments
@@ -63,40 +61,28 @@ impl Loader<'_> {
             self.options.log_start,
             self.options.recovery_point,
         ) || (has_intact && self.options.shutdown == Shutdown::Clean);
-        // Invalid bytes that are unflushed, with nothing intact after them, are the torn write of a crash.
-        let is_corruption = is_flushed || has_intact;
-        let is_strict = self.rules.is_strict(&**self.fs, self.dir)?;
-        // An empty arm allows the truncation.
-        match (self.rules.policy, &self.rules.custody) {
-            // `klog repair` truncates on purpose, whatever the policy is.
-            (_, Custody::Repair) => {}
+        // Kafka syncs a segment only after its roll, and removes the manifest. So only with one does a later segment prove the sync.
+        let is_synced = is_flushed || (lost.is_tail && has_intact && self.has_listed_segments);
+        let damage = Damage::of_range(is_synced, has_intact, lost.may_be_torn(&**segment.file())?);
+        let is_corruption = damage != Damage::TornWrite;
+        let policy = self.source.policy();
+        match policy.verdict(damage) {
             // This log is *spared*: the running command works on other logs, and must not change this one.
             _ if is_corruption && self.rules.is_spared => {
-                let text = format!(
-                    "{}: {lost}; this command does not recover the log, so it is unchanged; run `klog repair` to see the choices",
-                    path.display()
-                );
-                return Err(Error::new(ErrorKind::Cancelled, text).in_file(&path));
+                let text = format!("{}: {lost}; {SPARED}", path.display());
+                return Err(Error::new(ErrorKind::Cancelled, text).in_file(&path).into());
             }
-            // Strict recovery allows only unflushed bytes that look like a torn write. The next arm rejects everything else.
-            _ if is_strict && !is_flushed && lost.may_be_torn(&**segment.file())? => {}
-            _ if is_strict => {
-                let advice = "the topic is unchanged; to keep its intact records, run `klog repair --salvage` or open the store with \
-                              the option salvage; or restore a backup";
-                return Err(lost.error(&path).context(advice));
+            // A read-only log removes nothing, and its reads report the range.
+            _ if self.rules.custody.is_read_only()
+                && (policy != Policy::Fail || self.rules.reads_past_corruption) => {}
+            Verdict::Fail => return Err(lost.error(&path).advising(CURES).into()),
+            Verdict::Salvage => {
+                let restart = Restart::Salvage { is_flushed };
+                return Err(Interrupt::Restart(restart, lost.error(&path)));
             }
-            (OnCorruption::Fail, _) if is_corruption => {
-                let advice = "the log is unchanged because klog.on.corruption=fail; run `klog repair` to see the choices";
-                return Err(lost.error(&path).context(advice));
-            }
-            // This error ends only the current attempt. Loading then salvages the log and starts again.
-            (OnCorruption::Salvage, Custody::Quarantine | Custody::DryRun(_)) if is_corruption => {
-                *self.restart = Some(Restart::Salvage { is_flushed });
-                return Err(lost.error(&path));
-            }
-            // This is a torn write, or the policy is to truncate, or it is to salvage and the log is read-only.
-            _ => {}
+            Verdict::Truncate | Verdict::Warn => {}
         }
+        self.has_truncated_corruption |= is_flushed;
         // A read-only log ends before the corruption, and reports it to its readers.
         self.is_blocked |= is_corruption && matches!(self.rules.custody, Custody::ReadOnly);
         let removed = lost.bytes.start..segment.size_bytes();
@@ -132,10 +118,14 @@ impl Loader<'_> {
                     return Err(e.context(format_args!(
                         "{path}: {lost}; the log is unchanged because the bytes to truncate cannot be saved; \
                          free some space, or run `klog repair` with --quarantine on another disk"
-                    )));
+                    )).into());
                 }
                 Err(e) => format!("{text}; the unflushed bytes could not be saved: {e}"),
             };
+        }
+        // The manifest has no size for the last segment, or for one with unflushed bytes.
+        if is_synced {
+            self.unlist(segment.base_offset())?;
         }
         Ok(Truncation {
             is_flushed,
@@ -188,8 +178,8 @@ impl Loader<'_> {
     }
 }
 
-/// Rewrites the corrupt segments of the log in `dir` without their corrupt batches. Except in a dry run, the dropped bytes are
-/// saved in the quarantine first.
+/// Rewrites the corrupt segments of the log in `dir` without their corrupt batches, and accepts what is missing. Except in a dry run, the
+/// dropped bytes are saved in the quarantine first.
 pub(super) fn salvage(
     fs: &Arc<dyn FileSystem>,
     dir: &Path,
@@ -204,9 +194,10 @@ pub(super) fn salvage(
         Custody::DryRun(overlay) => Some(&**overlay),
         _ => None,
     };
-    for (base, rewrite) in plan.rewrites {
+    plan.record_losses(&**fs, dir)?;
+    for (base, rewrite) in std::mem::take(&mut plan.rewrites) {
         let mut dropped_bytes = 0;
-        for range in rewrite.dropped() {
+        for range in rewrite.dropped().filter(|range| !range.is_empty()) {
             dropped_bytes += range.end - range.start;
             if overlay.is_none() {
                 quarantine.save_range(&rewrite.segment, range)?;
@@ -223,5 +214,11 @@ pub(super) fn salvage(
             format!("salvaged segment {base}, keeping the dropped bytes in {place}"),
         );
     }
-    Ok(())
+    for lost in plan.missing() {
+        notes.note(
+            FindingKind::Recovered,
+            format!("accepted the loss of {lost}"),
+        );
+    }
+    plan.accept_losses(&**fs, dir)
 }

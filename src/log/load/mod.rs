@@ -3,11 +3,12 @@
 //!
 //! Any error leaves the log unopened, and an I/O error never truncates data. The steps are:
 //!
-//! 1. Complete or undo an interrupted swap of segments, and remove `.cleaned` and `.deleted` files (`leftovers.rs`).
+//! 1. Check that no listed segment is lost (`losses.rs`). Complete or undo an interrupted swap of segments, and
+//!    remove `.cleaned` and `.deleted` files (`leftovers.rs`).
 //! 2. Open the segments and rebuild missing or invalid indexes. If the checkpoint of the log start offsets is malformed, also remove the
 //!    producer snapshots that omit a transaction which was open at their offset (`lost_start.rs`).
 //! 3. After a crash, recover every segment from the recovery point. After a clean shutdown, check the last segment from its last
-//!    index entry. By default the log ends at the first invalid batch.
+//!    index entry. Then check that the log reaches its recovery point. `src/log/verdict.rs` decides what happens at any damage.
 //! 4. Trim the leader epochs. Load the newest producer snapshot and replay the batches after it.
 //! 5. Create an active segment if there is none.
 //!
@@ -22,8 +23,8 @@
 //! The files of such a log are *inherited*: they are used as the previous process left them. The log's directory is synced before the
 //! first change, and a clean shutdown syncs only the files that have changed since loading (`src/log/writer/close.rs`).
 //!
-//! Two repairs make loading start again from step 1. A *split* divides a segment whose offsets overflow its index (`split.rs`). A
-//! *salvage* rewrites corrupt segments without their corrupt batches.
+//! Some repairs make loading start again from step 1. A *split* divides a segment whose offsets overflow its index (`split.rs`). A
+//! *salvage* rewrites corrupt segments without their corrupt batches, and accepts what is missing.
 //!
 //! The *owner* of a log is the process that writes it. Another process may load the log at the same time, read-only or as a dry run, and
 //! changes nothing on the disk. `Custody` says which of these applies; `Custody::Quarantine` is the owner. A *store* is klog's API for
@@ -34,7 +35,7 @@ mod corruption;
 mod entries;
 mod layout;
 mod leftovers;
-mod lost_segments;
+mod losses;
 mod lost_start;
 mod progress;
 mod quarantine;
@@ -51,6 +52,7 @@ pub(crate) use entries::check_link;
 pub(super) use layout::check_layout;
 pub(crate) use layout::open_all;
 pub(crate) use leftovers::{settle_swaps, start_marker};
+pub(crate) use losses::{missing_tail, truncate_at_loss};
 pub(crate) use lost_start::{incomplete_snapshots, remove_snapshots};
 pub(crate) use quarantine::copy_quarantine;
 pub use threads::SpareThreads;
@@ -61,9 +63,11 @@ use super::epoch_file::{EpochFile, EpochFileState};
 use super::producer_log::{Durability, ProducerLog, RebuildRange, Shutdown};
 use super::report::{FindingKind, LoadNotes};
 use super::segments::{SegmentList, preallocation, segment_options, with_limits};
+use super::verdict::Policy;
 use super::{manifest_file, marker_file};
 use crate::config::{LogConfig, OnCorruption};
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::manifest::{self, Manifest};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::uuid::Uuid;
 use crate::format::{epoch_checkpoint, roll_marker};
@@ -76,7 +80,6 @@ use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs};
 pub(super) use entries::list_segment_files;
 use entries::{note_foreign_entries, read_topic_id, segment_files};
-use lost_segments::evidence_of_losses;
 
 pub use progress::RecoveryProgress;
 
@@ -111,6 +114,8 @@ pub struct LoadOptions {
     pub spare_threads: Arc<SpareThreads>,
     /// Present if the partition directory was just created. Its directory entries then need not be durable before the first flush.
     pub new_name: Option<NewName>,
+    /// Whether the log can fetch lost records again, from its leader.
+    pub is_replica: bool,
 }
 
 /// What power loss may still do to the files of a loaded log.
@@ -161,6 +166,19 @@ pub(super) struct Source<'a> {
     pub(super) has_lost_log_starts: bool,
 }
 
+impl Source<'_> {
+    fn policy(&self) -> Policy {
+        Policy::of(
+            self.rules.stated,
+            &self.options.config,
+            self.options.is_replica,
+        )
+    }
+}
+
+/// The end of the error for a damaged log that the running command does not work on.
+const SPARED: &str = "this command does not recover the log, so it is unchanged; run `klog repair` to see the choices";
+
 /// Loads a log. If recovery finds a segment with offsets too far from its base offset, it splits that segment, and loading starts
 /// again (tests/spec/log.md 8.6).
 pub(super) fn load(source: Source<'_>) -> Result<Loaded> {
@@ -208,10 +226,9 @@ fn load_with_restarts(source: Source<'_>) -> Result<Loaded> {
         if let Some(progress) = &options.progress {
             progress.begins();
         }
-        let mut restart = None;
         let mut attempt = source;
         attempt.rules = &rules;
-        match load_once(attempt, &mut restart) {
+        let restart = match load_once(attempt) {
             Ok(mut loaded) => {
                 // The findings of the splits and salvages precede those of the last attempt.
                 notes.notes.append(&mut loaded.notes.notes);
@@ -219,37 +236,49 @@ fn load_with_restarts(source: Source<'_>) -> Result<Loaded> {
                 loaded.notes.bytes_truncated += notes.bytes_truncated;
                 return Ok(loaded);
             }
-            Err(e) if restart.is_none() || restart == last_restart => return Err(e),
-            Err(_) => last_restart = restart,
-        }
-        if let Some(Restart::Split(base)) = restart {
-            let parts = split::split(fs, dir, base, segment_options(&options.config))?;
-            let parts: Vec<String> = parts.iter().map(ToString::to_string).collect();
-            notes.note(
-                FindingKind::Repaired,
-                format!(
-                    "split segment {base}, which holds offsets too far from its base, at {}",
-                    parts.join(", ")
-                ),
-            );
-        } else {
-            match corruption::salvage(fs, dir, options, &rules.custody, &mut notes) {
-                // The disk is too full to salvage, and the corrupt bytes were never flushed, as after power loss. They are truncated
-                // instead: the log must open, because only an open log can free space.
-                Err(e)
-                    if e.is_no_space()
-                        && restart == Some(Restart::Salvage { is_flushed: false }) =>
-                {
-                    let text = format!(
-                        "salvage needs space, so the unflushed end is truncated instead: {e}"
-                    );
-                    notes.note(FindingKind::Recovered, text);
-                    rules.policy = OnCorruption::Truncate;
+            Err(Interrupt::Restart(restart, _)) if last_restart != Some(restart) => restart,
+            Err(Interrupt::Restart(_, error) | Interrupt::Failed(error)) => return Err(error),
+        };
+        last_restart = Some(restart);
+        match restart {
+            Restart::Split(base) => split_segment(source, base, &mut notes)?,
+            Restart::Refetch(from) => {
+                truncate_at_loss(fs, dir, from, rules.custody.is_owner())?;
+                let text = format!(
+                    "the replica has lost records at offset {from}, so it is truncated there"
+                );
+                notes.note(FindingKind::Recovered, text);
+            }
+            Restart::Salvage { is_flushed } => {
+                match corruption::salvage(fs, dir, options, &rules.custody, &mut notes) {
+                    // The disk is too full to salvage, and the corrupt bytes were never flushed, as after power loss. They are truncated
+                    // instead: the log must open, because only an open log can free space.
+                    Err(e) if e.is_no_space() && !is_flushed => {
+                        let text = format!(
+                            "salvage needs space, so the unflushed end is truncated instead: {e}"
+                        );
+                        notes.note(FindingKind::Recovered, text);
+                        rules.stated = Some(OnCorruption::Truncate);
+                    }
+                    salvaged => salvaged?,
                 }
-                salvaged => salvaged?,
             }
         }
     }
+}
+
+fn split_segment(source: Source<'_>, base: Offset, notes: &mut LoadNotes) -> Result<()> {
+    let (fs, dir) = (source.fs, source.dir);
+    // The first part is shorter than the manifest may say.
+    manifest_file::unlist(&**fs, dir, &|listed| listed == base, Offset::MAX, true)?;
+    let parts = split::split(fs, dir, base, segment_options(&source.options.config))?;
+    let parts: Vec<String> = parts.iter().map(ToString::to_string).collect();
+    let text = format!(
+        "split segment {base}, which holds offsets too far from its base, at {}",
+        parts.join(", ")
+    );
+    notes.note(FindingKind::Repaired, text);
+    Ok(())
 }
 
 /// What has to be done to the files before loading starts again.
@@ -259,32 +288,58 @@ enum Restart {
     Split(Offset),
     /// Salvage the log. `is_flushed` says whether the corrupt bytes had been flushed.
     Salvage { is_flushed: bool },
+    /// End a replica at this offset, from which it has lost records.
+    Refetch(Offset),
 }
 
-/// Runs the steps of loading once. If it fails and sets `restart`, the caller can repair the files and try again.
-fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded> {
-    let Source {
-        fs, dir, options, ..
-    } = source;
+/// Why an attempt to load a log has ended early.
+enum Interrupt {
+    Failed(Error),
+    /// Loading can start again after a repair. The error is the result if that repair has been tried already.
+    Restart(Restart, Error),
+}
+
+impl From<Error> for Interrupt {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// The result of a step that may ask for a restart.
+type Attempt<T> = std::result::Result<T, Interrupt>;
+
+/// Runs the steps of loading once.
+fn load_once(source: Source<'_>) -> Attempt<Loaded> {
+    let Source { fs, dir, .. } = source;
     let mut notes = LoadNotes::default();
     let topic_id = read_topic_id(&**fs, dir, &mut notes)?;
     let entries = fs.list(dir)?;
     entries::check_links(&**fs, dir, &entries)?;
     note_foreign_entries(&entries, &mut notes);
+    let has_manifest_file = entries.iter().any(|entry| entry.name == manifest::FILE);
+    let manifest = if has_manifest_file {
+        manifest_file::read(&**fs, dir)?
+    } else {
+        Manifest::default()
+    };
+    // A malformed checkpoint gives the log start offset 0. Any other value has not come from it.
+    let has_lost_start = source.has_lost_log_starts && source.options.log_start == Offset::ZERO;
+    let options = &LoadOptions {
+        log_start: losses::log_start(source, &manifest)?,
+        ..source.options.clone()
+    };
+    let source = Source { options, ..source };
     if options.shutdown == Shutdown::Unclean {
         // A killed owner may have been changing `klog.properties`, the log's stored configuration. This makes that change durable.
         super::properties::PropertiesFile::finish_change(&**fs, dir, &entries)?;
     }
     let files = segment_files(&entries);
-    // A *loss* is a segment that is missing although klog has not deleted it. The *evidence* is the manifest (the file that lists the
-    // segments), or else leftover indexes. It is `None` if no manifest is maintained. Losses are recorded before any file is removed.
-    let evidence = evidence_of_losses(source, &entries);
-    let has_manifest = evidence.is_some();
-    let mut loss = None;
-    if let Some(evidence) = evidence {
-        let lost = manifest_file::record_losses(&**fs, dir, &files, evidence)?;
-        loss = manifest_file::describe_losses(&lost);
-    }
+    let evidence = losses::evidence_of_losses(source, has_manifest_file);
+    let has_manifest = evidence.is_some() && source.rules.custody.is_owner();
+    let loss = match evidence {
+        Some(evidence) => losses::check_segments(source, &manifest, &files, evidence)?,
+        None => None,
+    };
     if let Some(text) = &loss {
         notes.note(FindingKind::Ignored, text);
     }
@@ -302,6 +357,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         epochs.mark_loose();
     }
     let mut loader = Loader {
+        source,
         fs,
         dir,
         options,
@@ -314,6 +370,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         retired: Vec::new(),
         had_segments: false,
         has_manifest,
+        has_listed_segments: !manifest.segments.is_empty(),
         is_blocked: false,
         recovered_below: Offset::ZERO,
         files: LoadedFiles::Durable,
@@ -322,9 +379,8 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         last_indexed: None,
         unsynced_from: Offset::MAX,
         rules: source.rules,
-        // A malformed checkpoint gives the log start offset 0. Any other value has not come from it.
-        has_lost_start: source.has_lost_log_starts && options.log_start == Offset::ZERO,
-        restart,
+        has_lost_start,
+        has_truncated_corruption: false,
     };
     changed |= loader.open_segments(files)?;
     // A store writes the first leader epoch of a new log in advance. Loading drops an epoch without records, which would rewrite the file.
@@ -362,6 +418,7 @@ fn may_never_have_been_flushed(options: &LoadOptions) -> bool {
 /// The state of one attempt to load a log.
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Loader<'a> {
+    source: Source<'a>,
     fs: &'a Arc<dyn FileSystem>,
     dir: &'a Arc<Path>,
     options: &'a LoadOptions,
@@ -383,6 +440,8 @@ struct Loader<'a> {
     had_segments: bool,
     /// See [`Loaded::has_manifest`].
     has_manifest: bool,
+    /// Whether the manifest lists a segment, which shows that klog was the last owner.
+    has_listed_segments: bool,
     /// Whether a read-only log ends early, at corruption. Its segments are then kept even if they end below the log start offset, because
     /// a later refresh reports or skips the corruption.
     is_blocked: bool,
@@ -399,8 +458,8 @@ struct Loader<'a> {
     /// next segment means that power loss has removed records.
     unsynced_from: Offset,
     rules: &'a CorruptionRules,
-    /// Set together with an error that a repair and another attempt can resolve.
-    restart: &'a mut Option<Restart>,
+    /// Whether recovery has truncated flushed records, as the policy allows.
+    has_truncated_corruption: bool,
 }
 
 impl Loader<'_> {
@@ -413,7 +472,7 @@ impl Loader<'_> {
     }
 
     /// Opens every segment and repairs its indexes (tests/spec/log.md 8.4). Returns whether the directory has changed.
-    fn open_segments(&mut self, mut files: Vec<SegmentFile>) -> Result<bool> {
+    fn open_segments(&mut self, mut files: Vec<SegmentFile>) -> Attempt<bool> {
         files
             .retain(|file| file.state == FileState::Live && file.kind != SegmentFileKind::Snapshot);
         let logs: Vec<Offset> = files
@@ -475,7 +534,7 @@ impl Loader<'_> {
     ///
     /// - A rebuild derives the indexes from the batches, and never truncates. It is the usual repair for wrong indexes.
     /// - Recovery, as in Kafka, may truncate the segment. It is used in the other cases, such as a missing offset index.
-    fn repair_indexes(&mut self, segment: Arc<Segment>, limit: Offset) -> Result<Arc<Segment>> {
+    fn repair_indexes(&mut self, segment: Arc<Segment>, limit: Offset) -> Attempt<Arc<Segment>> {
         let why = match segment.check_index_files() {
             Ok(IndexFiles::Sane) => return Ok(segment),
             // A rebuild is enough for a segment before the last, and for a last segment without corruption. `Consumer::Lookup` checks
@@ -484,13 +543,13 @@ impl Loader<'_> {
                 if limit < Offset::MAX
                     || !self.is_corrupt(&segment, limit, Consumer::Lookup)? =>
             {
-                return self.rebuild_indexes(segment);
+                return Ok(self.rebuild_indexes(segment)?);
             }
             // The last segment is itself corrupt, which a rebuild would not repair.
             Ok(IndexFiles::Wrong) => "its indexes contradict it".to_owned(),
             Ok(IndexFiles::OffsetIndexMissing) => "its offset index is missing".to_owned(),
             Err(e) if e.kind() == ErrorKind::CorruptIndex => e.to_string(),
-            Err(e) => return Err(e),
+            Err(e) => return Err(e.into()),
         };
         // A read-only log must not truncate a segment before the last: that would leave an offset gap, which readers take for compaction.
         // So if recovery (which checks every CRC) would find corruption there, the indexes are only rebuilt.
@@ -498,7 +557,7 @@ impl Loader<'_> {
             && limit < Offset::MAX
             && self.is_corrupt(&segment, limit, Consumer::Recovery)?
         {
-            return self.rebuild_indexes(segment);
+            return Ok(self.rebuild_indexes(segment)?);
         }
         self.announce_scan(std::slice::from_ref(&segment));
         let mut writer = self.recover_segment(segment, limit, &why, None)?.writer;
@@ -549,17 +608,19 @@ impl Loader<'_> {
 
     /// Recovers the unflushed segments after a crash, or an invalid end of the log after a clean shutdown (tests/spec/log.md 8.7, 8.11).
     /// Returns the writer of the active segment, and all segments. Sets `changed` if a segment was removed or created.
-    fn recover_log(&mut self, changed: &mut bool) -> Result<(SegmentWriter, SegmentList)> {
+    fn recover_log(&mut self, changed: &mut bool) -> Attempt<(SegmentWriter, SegmentList)> {
         let mut writer = match self.options.shutdown {
             Shutdown::Unclean => self.recover_unflushed(changed)?,
             Shutdown::Clean => self.recover_bad_tail()?,
         };
+        let end = match self.segments.last() {
+            Some(last) => last.read_next_offset()?,
+            None => self.options.log_start,
+        };
+        self.check_end(end)?;
         // If the log ends below its log start offset, all its records count as deleted, and it restarts empty at that offset. A read-only
         // log that has stopped at corruption (`is_blocked`) is exempt, because its real end may be higher.
-        if let Some(last) = self.segments.last()
-            && !self.is_blocked
-            && last.read_next_offset()? < self.options.log_start
-        {
+        if !self.is_blocked && end < self.options.log_start {
             self.notes.note(
                 FindingKind::Recovered,
                 format!(
@@ -617,11 +678,7 @@ impl Loader<'_> {
     /// Deletes a segment: its files and its producer snapshot are renamed to `.deleted` now, and removed later.
     fn retire(&mut self, segment: &Arc<Segment>) -> Result<()> {
         let base = segment.base_offset();
-        if self.has_manifest {
-            // The segment leaves the manifest first, or it would look lost. `false`: the manifest is not known to be synced, so it is
-            // written even if it does not list the segment.
-            manifest_file::unlist(&**self.fs, self.dir, &|listed| listed == base, false)?;
-        }
+        self.unlist(base)?;
         rename_files(
             &**self.fs,
             self.dir,
@@ -634,6 +691,21 @@ impl Loader<'_> {
         producers.retire(base)?;
         self.snapshots = Some(producers.into_snapshots());
         Ok(())
+    }
+
+    /// Removes a segment from the manifest before it is deleted or truncated. It would otherwise look lost.
+    fn unlist(&self, base: Offset) -> Result<()> {
+        if !self.has_manifest {
+            return Ok(());
+        }
+        // `false`: the manifest is not known to be synced, so it is written even if it does not list the segment.
+        manifest_file::unlist(
+            &**self.fs,
+            self.dir,
+            &|listed| listed == base,
+            Offset::MAX,
+            false,
+        )
     }
 
     /// Returns an empty producer state. The directory is listed only if its snapshots are not known yet.
@@ -666,7 +738,13 @@ impl Loader<'_> {
         // within the log's offsets, and so does a log whose only segment has just been created.
         let recovery_point = match self.options.shutdown {
             Shutdown::Clean if self.had_segments => end,
-            Shutdown::Unclean if self.had_segments && self.trusts_recovered() => end,
+            Shutdown::Unclean
+                if self.had_segments
+                    && self.rules.trusts_recovered
+                    && self.rules.custody.is_owner() =>
+            {
+                end
+            }
             _ => self.options.recovery_point.min(end),
         }
         .max(log_start);

@@ -17,7 +17,7 @@ use super::ahead::{ReadAhead, SegmentScan};
 use super::corruption::Truncation;
 use super::sink::Sink;
 use super::synced::Synced;
-use super::{LoadedFiles, Loader, Restart, finish_recovered};
+use super::{Attempt, Interrupt, LoadedFiles, Loader, Restart, finish_recovered};
 use crate::error::{ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader};
 use crate::format::names::SegmentFileKind;
@@ -73,7 +73,7 @@ impl Loader<'_> {
         limit: Offset,
         why: &str,
         ahead: Option<SegmentScan>,
-    ) -> Result<Recovered> {
+    ) -> Attempt<Recovered> {
         let base = segment.base_offset();
         debug_assert!(
             base <= limit,
@@ -120,7 +120,6 @@ impl Loader<'_> {
             // A helper thread has already reported the bytes that it read.
             progress: if ahead.is_none() { progress } else { None },
         };
-
         let on_batch = |header: &BatchHeader, marker: Option<&Batch<'_>>| {
             if header.last_offset >= known_below {
                 aborted.extend(sink.batch(header, marker)?);
@@ -132,16 +131,17 @@ impl Loader<'_> {
             None => segment.verify_after(prefix, limit, proven_end, synced_below, on_batch),
         };
         // If an offset is too far from `base` for the indexes, ask the caller to split the segment (`split.rs`) and load the log again.
-        let verified = verified.inspect_err(|e| {
-            if e.kind() == ErrorKind::SegmentOverflow {
-                *self.restart = Some(Restart::Split(base));
+        let verified = match verified {
+            Err(e) if e.kind() == ErrorKind::SegmentOverflow => {
+                return Err(Interrupt::Restart(Restart::Split(base), e));
             }
-        })?;
+            verified => verified?,
+        };
         producers.date_replayed(&segment, known_below, range)?;
-        let lost = verified.corruption.as_ref();
-        let truncation = lost
-            .map(|lost| self.allow_truncation(&segment, lost))
-            .transpose()?;
+        let truncation = match &verified.corruption {
+            Some(lost) => Some(self.allow_truncation(&segment, lost)?),
+            None => None,
+        };
         // Delete the outdated snapshots. If the log continues after this segment, delete only those up to `limit`. The later segments keep
         // theirs for now: loading may still fail, or may need them to *salvage* a segment (rewrite it without its corrupt batches).
         let last_base = self.segments.last().map(|last| last.base_offset());
@@ -262,7 +262,7 @@ impl Loader<'_> {
     pub(super) fn recover_unflushed(
         &mut self,
         changed: &mut bool,
-    ) -> Result<Option<SegmentWriter>> {
+    ) -> Attempt<Option<SegmentWriter>> {
         let unflushed: Vec<Arc<Segment>> = {
             let list = self.list();
             let from_floor = list.from_floor(self.options.recovery_point);
@@ -288,7 +288,7 @@ impl Loader<'_> {
         unflushed: Vec<Arc<Segment>>,
         mut ahead: ReadAhead<'_, '_>,
         changed: &mut bool,
-    ) -> Result<Option<SegmentWriter>> {
+    ) -> Attempt<Option<SegmentWriter>> {
         let mut active = None;
         let mut queue = unflushed.into_iter();
         while let Some(segment) = queue.next() {
@@ -377,7 +377,7 @@ impl Loader<'_> {
     }
 
     /// After a clean shutdown, recovers the last segment if a check finds it invalid. Returns its writer if it was recovered.
-    pub(super) fn recover_bad_tail(&mut self) -> Result<Option<SegmentWriter>> {
+    pub(super) fn recover_bad_tail(&mut self) -> Attempt<Option<SegmentWriter>> {
         let Some(last) = self.segments.last().cloned() else {
             return Ok(None);
         };

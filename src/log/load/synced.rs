@@ -14,7 +14,7 @@
 use super::Loader;
 use crate::error::Result;
 use crate::format::txn_index::AbortedTxn;
-use crate::log::corruption_rules::{ActiveScan, StrictRecovery};
+use crate::log::corruption_rules::ActiveScan;
 use crate::log::producer_log::ProducerLog;
 use crate::log::{Custody, Shutdown};
 use crate::segment::{Prefix, Segment, is_unusable_index};
@@ -124,13 +124,6 @@ impl Loader<'_> {
         let is_after_crash =
             self.options.shutdown == Shutdown::Unclean && self.options.new_name.is_none();
         (is_last && is_after_crash && is_owner && is_only_unflushed && is_proof).then_some(point)
-    }
-
-    /// Whether loading advances the recovery point past the records that recovery has synced. It does only for a store (which has
-    /// `StrictRecovery::Always`), and only in the owner. Other logs leave that to the next flush, as in Kafka.
-    pub(super) fn trusts_recovered(&self) -> bool {
-        matches!(self.rules.strict, StrictRecovery::Always)
-            && matches!(self.rules.custody, Custody::Quarantine)
     }
 }
 

@@ -73,6 +73,9 @@ pub(crate) struct Published {
     /// The highest recovery point that may be checkpointed while files such as indexes are *spilled*: kept only in memory because the disk
     /// is full (`dir/spill.rs`). A crash loses those files, and recovery rebuilds them only from the checkpointed recovery point on.
     checkpoint_limit: AtomicI64,
+    /// The highest recovery point that may be checkpointed from the start of a truncation until the writer history has its gap. A recovery
+    /// point after the last batch would otherwise prove a loss.
+    truncation_limit: AtomicI64,
     /// The checkpointed high watermark. It is kept from loading until the application chooses whether the high watermark is manual.
     loaded_watermark: Mutex<Option<LoadedWatermark>>,
     /// The corruption that makes a read-only log end early, if there is any.
@@ -107,6 +110,7 @@ impl Published {
             journaled_below: AtomicI64::new(0),
             recovered_below: AtomicI64::new(loaded.recovered_below.0),
             checkpoint_limit: AtomicI64::new(options.recovery_point.0),
+            truncation_limit: AtomicI64::new(Offset::MAX.0),
             loaded_watermark: Mutex::default(),
             blocked: Mutex::default(),
             waits: Arc::default(),
@@ -245,11 +249,18 @@ impl Published {
     /// Returns the recovery point to write to the checkpoint file.
     pub(super) fn stored_recovery_point(&self) -> Offset {
         let recovered_below = Offset(self.recovered_below.load(SeqCst));
+        // The limit is read last. A truncation sets it before it moves the recovery point.
         let point = self.recovery_point().max(recovered_below);
+        let point = point.min(Offset(self.truncation_limit.load(SeqCst)));
         if self.local.has_spilled_files() {
             return point.min(Offset(self.checkpoint_limit.load(SeqCst)));
         }
         point
+    }
+
+    /// Limits [`Self::stored_recovery_point`] for a truncation. `Offset::MAX` ends that.
+    pub(super) fn limit_for_truncation(&self, limit: Offset) {
+        self.truncation_limit.store(limit.0, SeqCst);
     }
 
     /// Keeps [`Self::stored_recovery_point`] from rising above its current value while files are spilled.

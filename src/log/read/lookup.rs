@@ -80,7 +80,7 @@ impl Reader {
         let candidates = segments.from_floor(first.base_offset());
         for (index, segment) in candidates.iter().enumerate() {
             // The largest timestamp of a closed segment is final, and saves reading it.
-            if index + 1 < candidates.len() && segment.max_timestamp()?.timestamp < target {
+            if index + 1 < candidates.len() && segment.proven_max_timestamp()?.timestamp < target {
                 continue;
             }
             let found = segment.find_time_within(
@@ -104,7 +104,7 @@ impl Reader {
     ) -> Result<Option<RecordTime>> {
         let mut best: Option<(Arc<Segment>, MaxTimestamp)> = None;
         for segment in &*self.published.segments() {
-            let max = segment.max_timestamp()?;
+            let max = segment.proven_max_timestamp()?;
             let best_time = best.as_ref().map(|(_, best)| best.timestamp);
             if Some(max.timestamp) > best_time {
                 best = Some((Arc::clone(segment), max));

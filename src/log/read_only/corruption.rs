@@ -9,7 +9,6 @@
 use std::sync::Arc;
 
 use super::{Refresher, Seen};
-use crate::config::OnCorruption;
 use crate::error::Result;
 use crate::format::batch::Batch;
 use crate::format::checkpoint;
@@ -70,7 +69,7 @@ impl Refresher {
         };
         // If no later batch shows where the lost offsets end, derive that from `written` and the header of the corrupt batch.
         lost.offsets.end = known_end(&lost, segment, written);
-        if self.local.shared().corruption().policy != OnCorruption::Salvage {
+        if !self.local.shared().corruption().reads_past_corruption {
             // The error names no offset at which a reader could resume, because the log ends here.
             let error = lost
                 .error(&segment.path(SegmentFileKind::Log))

@@ -34,6 +34,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::load::{HighWatermark, LoadOptions, Loaded, Source};
 use super::local::{LocalLog, LogPlace};
 use super::lock_order::{Held, Level};
+use super::manifest_file;
 use super::published::Published;
 use super::segments::segment_options;
 use super::writer::Writer;
@@ -341,7 +342,7 @@ impl Refresher {
         if self.published.end_offset() != end && !self.has_entries_of(Some(before)) {
             return Ok(false);
         }
-        self.apply_checkpoints(seen);
+        self.apply_checkpoints(seen)?;
         Ok(true)
     }
 
@@ -481,7 +482,7 @@ impl Refresher {
             // Close the files that the overlay still holds open for segments that are no longer in use.
             self.release_unused(seen);
         }
-        self.apply_checkpoints(seen);
+        self.apply_checkpoints(seen)?;
         seen.is_new = false;
         seen.has_start_fallen = false;
         Ok(match progress {
@@ -660,8 +661,13 @@ impl Refresher {
     }
 
     /// Sets the log start offset, the recovery point and the high watermark from the checkpoints, limited to the range of the segments.
-    fn apply_checkpoints(&self, seen: &Seen) {
-        let stored = &seen.stored;
+    fn apply_checkpoints(&self, seen: &Seen) -> Result<()> {
+        let mut stored = seen.stored;
+        // Loading has taken the log start offset from the manifest, or a truncation has lowered both since.
+        if seen.is_new && stored.log_start < self.published.start_offset() {
+            let manifest = manifest_file::read(self.local.fs(), &self.local.dir())?;
+            stored.log_start = stored.log_start.max(manifest.log_start);
+        }
         let mut writer = self.writer.lock();
         let end = writer.end();
         let first = self
@@ -686,6 +692,7 @@ impl Refresher {
             // The high watermark follows the log end offset, or has no checkpoint. Publish the present state to readers.
             _ => writer.publish(),
         }
+        Ok(())
     }
 }
 

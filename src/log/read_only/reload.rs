@@ -175,6 +175,7 @@ impl Refresher {
             progress: None,
             spare_threads: Arc::default(),
             new_name: None,
+            is_replica: false,
         };
         let new = load(Source {
             fs: self.local.shared_fs(),

@@ -2,6 +2,7 @@
 //!
 //! Every listed segment must exist and must not be empty, even after power loss. Otherwise startup would report a loss that never happened.
 //! So a segment is *unlisted* (removed from the list) durably before it is deleted, and is added only once it has a flushed record.
+//! Its size is added once it is closed and flushed, so it is also unlisted before it is truncated or replaced.
 //!
 //! Adding a segment late does little harm: if it is lost in the meantime, the loss merely goes unnoticed. So a background task adds
 //! segments, without a sync.
@@ -91,6 +92,15 @@ impl Remover {
     ///
     /// A caller may also call it once before taking that lock. The first call then does the syncs, so that appends do not wait for them.
     pub(super) fn unlist(&self, is_deleted: &dyn Fn(Offset) -> bool) -> Result<Unlisted<'_>> {
+        self.unlist_for_truncation(is_deleted, Offset::MAX)
+    }
+
+    /// As [`Self::unlist`], for a change that may lower the log start offset to `start_max`.
+    pub(super) fn unlist_for_truncation(
+        &self,
+        is_deleted: &dyn Fn(Offset) -> bool,
+        start_max: Offset,
+    ) -> Result<Unlisted<'_>> {
         self.manifest().deletions.fetch_add(1, SeqCst);
         let unlisted = Unlisted(self.manifest());
         if self.keeps_manifest() {
@@ -101,8 +111,14 @@ impl Remover {
             // If the file is known to be durable and lists none of the segments, `manifest_file::unlist` skips the write. The flag is
             // cleared during the update, so that it stays false after a failure.
             let is_synced = self.manifest().is_synced.swap(false, SeqCst);
-            manifest_file::unlist(self.local.fs(), &self.local.dir(), is_deleted, is_synced)
-                .map_err(|e| self.local.record_error(e))?;
+            manifest_file::unlist(
+                self.local.fs(),
+                &self.local.dir(),
+                is_deleted,
+                start_max,
+                is_synced,
+            )
+            .map_err(|e| self.local.record_error(e))?;
             self.manifest().is_synced.store(true, SeqCst);
         }
         Ok(unlisted)
@@ -127,7 +143,8 @@ impl Remover {
         // List the segments that have a flushed record, from the one that holds the log start offset on.
         let flushed_end = self.published.recovery_point();
         let list = self.published.segments();
-        let kept = list.from_floor(self.published.start_offset());
+        let start = self.published.start_offset();
+        let kept = list.from_floor(start);
         let flushed = &kept[..kept.partition_point(|segment| segment.base_offset() < flushed_end)];
         let last = flushed.last().map(|segment| segment.base_offset());
         let now_ms = self.local.clock().monotonic().0;
@@ -137,27 +154,38 @@ impl Remover {
             self.manifest()
                 .next_check_ms
                 .store(now_ms.saturating_add(CHECK_INTERVAL_MS), SeqCst);
-            let bases: Vec<_> = flushed
-                .iter()
-                .filter(|segment| segment.size_bytes() > 0)
-                .map(|segment| segment.base_offset())
-                .collect();
-            if matches!(self.add_to_manifest(&bases), Ok(true)) {
+            let mut current = Manifest::default();
+            for segment in flushed.iter().filter(|segment| segment.size_bytes() > 0) {
+                // A later segment has a flushed record, so this one is closed and flushed.
+                let is_final = Some(segment.base_offset()) < last;
+                let bytes = if is_final { segment.size_bytes() } else { 0 };
+                current.segments.insert(segment.base_offset(), bytes);
+            }
+            if list
+                .first()
+                .is_some_and(|first| first.base_offset() < start)
+            {
+                current.log_start = start;
+            }
+            if matches!(self.add_to_manifest(current), Ok(true)) {
                 *listed_to = last;
             }
         }
     }
 
-    /// Adds the segments with these base offsets to the file. Returns false, and adds none, if a new file would take space that the
+    /// Adds the `current` segments and log start offset to the file. Returns false, and adds none, if a new file would take space that the
     /// directory has reserved.
-    fn add_to_manifest(&self, bases: &[Offset]) -> Result<bool> {
+    fn add_to_manifest(&self, current: Manifest) -> Result<bool> {
         self.local.check_has_dir()?;
         let fs = self.local.fs();
         let dir = self.local.dir();
         let health = self.local.health();
-        let mut manifest = manifest_file::read(fs, &dir)?;
+        let stored = manifest_file::read(fs, &dir)?;
+        let mut manifest = stored.clone();
+        manifest.segments.extend(current.segments);
+        manifest.log_start = manifest.log_start.max(current.log_start);
         // If there is nothing to add, only keep the modification time recent (see `AGE_MS_MAX`).
-        if bases.iter().all(|base| manifest.segments.contains(base)) {
+        if manifest == stored {
             let path = dir.join(FILE);
             let now = self.local.clock().now();
             if let Ok(stat) = fs.stat(&path)
@@ -170,7 +198,7 @@ impl Remover {
         }
         // A missing or invalid file reads as an empty manifest. Creating the file takes one block. That matters only if the log directory
         // has a *budget*, a bound on its space that comes from a size limit or from the disk.
-        if manifest == Manifest::default()
+        if stored == Manifest::default()
             && let Some(budget) = health.space().any_budget()
         {
             let block = Request {
@@ -182,7 +210,6 @@ impl Remover {
                 return Ok(false);
             }
         }
-        manifest.segments.extend(bases.iter().copied());
         // The new list is written to a temporary file, which is then renamed. A crash may have left an earlier list in that file. If it
         // were overwritten in place, power loss could bring that list back, with segments that were deleted since.
         remove_file_if_exists(fs, &dir.join(format!("{FILE}.tmp")))?;

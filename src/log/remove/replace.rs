@@ -112,15 +112,9 @@ impl Remover {
         old: &[Arc<Segment>],
         shape: Shape,
     ) -> Result<(FlushGuard<'_>, Unlisted<'_>, Swap)> {
-        let has = |segments: &[Arc<Segment>], base| {
-            segments.iter().any(|segment| segment.base_offset() == base)
-        };
-        // The *manifest*, the file that lists the segments, may name only segments that exist and are not empty. So `unlist` removes an old
-        // segment from it, unless a non-empty new one takes its base offset. `unlist` is called twice. The first call does the syncs before
-        // any lock is taken, so that appends do not wait for them.
-        let mut non_empty = new.to_vec();
-        non_empty.retain(|segment| segment.size_bytes() > 0);
-        let is_deleted = |base| has(old, base) && !has(&non_empty, base);
+        // The *manifest* lists the segments with their sizes, so `unlist` removes the old ones from it. It is called twice. The first call
+        // does the syncs before any lock is taken, so that appends do not wait for them.
+        let is_deleted = |base| old.iter().any(|segment| segment.base_offset() == base);
         let _early = self.unlist(&is_deleted)?;
         // The flush lock excludes truncation, retention and moves. Appends only touch later segments, so the append lock is released after
         // the check. `Offset::ZERO` means that segments which roll during this call need no sync: the swap does not replace them.

@@ -147,6 +147,9 @@ fn read_ages(
     let mut unmatched_bytes = 0;
     for (index, segment) in segments.iter().enumerate() {
         let mut time = segment.largest_timestamp()?;
+        if has_expired(time) {
+            time = time.max(segment.proven_max_timestamp()?.timestamp);
+        }
         let is_distrusted = config.rules.has_strict_max_age && time > now;
         // A file time that is far from the timestamp may be wrong itself, for example after a copy.
         if is_distrusted && segment.modified()?.0 >= time.0.saturating_sub(CLOCK_ERROR_MS_MIN) {

@@ -103,8 +103,8 @@ impl Remover {
         let aborted = plan.aborted();
         let first_removed = plan.first_removed();
         // The manifest, the file that lists the segments, may name only segments that exist and are not empty. So remove the segments after
-        // `kept` from it, and also `kept`, which may become empty. The guard `_unlisted` keeps them from being listed again meanwhile.
-        let _unlisted = self.unlist(&|base| base >= kept.base_offset())?;
+        // `kept` from it, and also `kept`, which becomes shorter. The guard `_unlisted` keeps them from being listed again meanwhile.
+        let _unlisted = self.unlist_for_truncation(&|base| base >= kept.base_offset(), end)?;
         let list = segments.without_above(kept.base_offset());
         let above = &segments.as_slice()[list.len()..];
         let start = self.published.start_offset().min(end);
@@ -159,7 +159,7 @@ impl Remover {
     /// one exists.
     fn restart(&self, writer: &mut WriterGuard<'_>, target: Offset, start: Offset) -> Result<()> {
         // Remove every segment from the manifest.
-        let _unlisted = self.unlist(&|_| true)?;
+        let _unlisted = self.unlist_for_truncation(&|_| true, Offset::ZERO)?;
         let all = self.published.segments();
         // All readable records are removed, so the first removed offset is the old log start offset.
         let first_removed = self.published.start_offset();

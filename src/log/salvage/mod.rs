@@ -7,6 +7,7 @@
 //! ([`outcome`]). If there are too few lost offsets for all new markers, the batches of the remaining transactions become fillers too.
 
 mod markers;
+mod missing;
 mod outcome;
 mod splice;
 
@@ -20,13 +21,15 @@ pub(crate) use splice::Rewrite;
 
 use super::Shutdown;
 use super::epoch_file::EpochFile;
-use super::load::{check_layout, open_all};
+use super::load::{check_layout, missing_tail, open_all};
+use super::manifest_file::{self, Evidence};
 use super::replay::{OpenTxn, TxnReplay};
 use super::segments::with_limits;
 use crate::error::Result;
 use crate::format::batch::{Batch, BatchHeader, stamp};
 use crate::format::builder::{BatchBuilder, BatchOptions};
 use crate::format::check;
+use crate::format::manifest::Manifest;
 use crate::format::names::SegmentFileKind;
 use crate::io::FileSystem;
 use crate::segment::{Consumer, Corruption, Scanned, Segment, Step};
@@ -48,6 +51,10 @@ pub(crate) struct Salvage {
     pub(crate) aborted: u64,
     /// The number of intact records after the first corrupt range, which a truncation would remove.
     pub(crate) rescued: u64,
+    /// The log's manifest, with all that is missing.
+    manifest: Manifest,
+    /// The log end offset, if the records before it are missing.
+    missing_end: Option<Offset>,
 }
 
 /// Whether a batch is a filler that salvage left in place of lost offsets. A filler has no timestamp, whereas compaction keeps the
@@ -85,8 +92,14 @@ impl Salvage {
             epochs,
             txns: TxnReplay::default(),
             txn_batches: HashMap::new(),
-            plan: Self::default(),
+            plan: Self {
+                manifest: manifest_file::read_reconciled(&**fs, &dir, Evidence::Manifest)?,
+                ..Self::default()
+            },
         };
+        let proven_end = missing::proven_end(&manifest_file::read(&**fs, &dir)?, recovery_point);
+        // The offset after the batches and corrupt ranges so far.
+        let mut next = Offset::ZERO;
         // `limit` is the base offset of the next segment.
         for (index, (segment, limit)) in with_limits(&segments, Offset::MAX).enumerate() {
             // No CRC covers a base offset, and the last batch of the log has no successor to confirm its own. The reader therefore checks
@@ -99,19 +112,35 @@ impl Salvage {
             let mut reader = segment
                 .reader(limit, Consumer::Inspection)
                 .with_recovery_point(end);
+            next = segment.base_offset();
             loop {
                 match reader.step()? {
                     Step::Batch(scanned) => {
+                        next = scanned.header.last_offset.next();
                         // `marker_of` returns the whole batch if it is a transaction marker.
                         planner.keep(index, &scanned, reader.marker_of(&scanned)?.as_ref());
                     }
                     Step::Corrupt(mut lost) => {
                         lost.offsets.end = known_end(&lost, segment, recovery_point);
+                        next = lost.offsets.end;
                         planner.drop_range(index, &lost)?;
                     }
                     Step::End => break,
                 }
             }
+            let is_lost = planner
+                .plan
+                .missing()
+                .any(|lost| lost.offsets.start < limit && lost.offsets.end > next);
+            if limit < Offset::MAX && is_lost {
+                planner.end_txns_in_gap(index, next..limit)?;
+            }
+        }
+        if missing_tail(&**fs, &dir, next, Offset::ZERO, proven_end)?.is_some() {
+            if let Some(last) = segments.len().checked_sub(1) {
+                planner.end_txns_in_gap(last, next..proven_end)?;
+            }
+            planner.plan.add_missing_end(next, proven_end);
         }
         Ok(planner.plan)
     }
@@ -131,9 +160,16 @@ pub(super) fn known_end(lost: &Corruption, segment: &Segment, recovery_point: Of
         }
         _ => recovery_point,
     };
-    let base = segment.base_offset();
-    let highest = Offset(base.0.saturating_add(i64::from(MAX_RELATIVE_OFFSET)));
-    end.min(highest).max(lost.offsets.start)
+    end.min(highest_offset(segment)).max(lost.offsets.start)
+}
+
+fn highest_offset(segment: &Segment) -> Offset {
+    Offset(
+        segment
+            .base_offset()
+            .0
+            .saturating_add(i64::from(MAX_RELATIVE_OFFSET)),
+    )
 }
 
 /// Builds a [`Salvage`] from the batches and corrupt ranges of a log, in offset order.
@@ -203,17 +239,43 @@ impl Planner<'_> {
             // The range may have held any number of markers.
             LostMarkers::Unknown => self.end_open_txns(index, &lost.offsets)?,
         };
-        // The replacement has each marker at its offset, and fillers for the lost offsets before, between and after them.
+        self.fill(index, lost.bytes.clone(), lost.offsets.clone(), markers)
+    }
+
+    /// Plans markers for the transactions that may have ended in the missing `offsets` after the segment at `index`. Without any, the
+    /// offsets stay a gap, and the segment needs no rewrite.
+    fn end_txns_in_gap(&mut self, index: usize, offsets: Range<Offset>) -> Result<()> {
+        let segment = &self.segments[index];
+        let offsets = offsets.start..offsets.end.min(highest_offset(segment));
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        let size = segment.size_bytes();
+        let markers = self.end_open_txns(index, &offsets)?;
+        match markers.keys().next_back() {
+            Some(last) => self.fill(index, size..size, offsets.start..last.next(), markers),
+            None => Ok(()),
+        }
+    }
+
+    /// Replaces a `range` of bytes with each marker at its offset, and with fillers for the other `offsets`.
+    fn fill(
+        &mut self,
+        index: usize,
+        range: Range<u64>,
+        offsets: Range<Offset>,
+        markers: SortedMap<Offset, Vec<u8>>,
+    ) -> Result<()> {
         let mut bytes = Vec::new();
-        let mut next = lost.offsets.start;
+        let mut next = offsets.start;
         for (offset, mut marker) in markers {
             bytes.extend(self.filler(next..offset)?);
             stamp(&mut marker, offset, self.epoch_at(offset));
             bytes.extend(marker);
             next = offset.next();
         }
-        bytes.extend(self.filler(next..lost.offsets.end)?);
-        self.replace(index, lost.bytes.clone(), bytes);
+        bytes.extend(self.filler(next..offsets.end)?);
+        self.replace(index, range, bytes);
         Ok(())
     }
 

@@ -259,6 +259,7 @@ impl WriterGuard<'_> {
         self.state.sync.set_stray_snapshot(false);
         // A gap that a truncation has left now lies before the new segment, so it needs no further roll.
         self.state.has_unrecorded_gap = false;
+        self.published.limit_for_truncation(Offset::MAX);
         self.state.limits.segment_closed();
         self.state.derived.segment_started(base);
         self.state.roll_jitter_ms = draw_jitter_ms(&config);

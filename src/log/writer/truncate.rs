@@ -49,6 +49,8 @@ impl WriterGuard<'_> {
                 segment_base: segment.map_or(offset, |s| s.base_offset()),
                 position: segment.map_or(0, |s| s.size_bytes()),
             };
+            self.published
+                .limit_for_truncation(segment.map_or(Offset::ZERO, |s| s.base_offset()));
             self.state.sync.truncated();
             self.state.end = offset;
             // Discard what is known about transactions that have lost their first batches (`unstable.rs`). The producers will be rebuilt.
@@ -128,6 +130,14 @@ impl WriterGuard<'_> {
     /// A truncation must succeed on a full disk. So it is not an error if the history cannot be written for lack of space or file
     /// descriptors. The gap then stays unrecorded, and the next append starts a new segment instead of continuing after the gap.
     pub(crate) fn record_gap(&mut self, first_removed: Offset) -> Result<()> {
+        self.try_record_gap(first_removed)?;
+        if !self.state.has_unrecorded_gap {
+            self.published.limit_for_truncation(Offset::MAX);
+        }
+        Ok(())
+    }
+
+    fn try_record_gap(&mut self, first_removed: Offset) -> Result<()> {
         let end = self.state.end;
         let gap = first_removed.min(end)..end;
         // The offset after the last remaining batch. If it is below `gap`, the offsets in between are a *hole*: they had no records even

@@ -10,7 +10,8 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{
     self, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE,
 };
-use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
+use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, read_parsed, remove_file_if_exists};
 use crate::log::{FindingKind, HighWatermark, LoadOptions, Log, Shutdown, Stored, Urgency};
 use crate::manager::HighWatermarks;
 use crate::manager::registry::{Logs, Registry};
@@ -27,9 +28,9 @@ pub(in crate::manager) struct Checkpoints([Offsets; 3]);
 pub(in crate::manager) enum Limit {
     /// The log's offsets are stored as they are.
     None,
-    /// The log is being truncated to this offset.
-    NoneAbove(Offset),
-    /// As `NoneAbove`, and the log may lose all its segments.
+    /// The log is being truncated to `end`. Its batches then reach `batches_end`, which is lower if a batch has offsets on both sides.
+    NoneAbove { end: Offset, batches_end: Offset },
+    /// The log is being truncated to this offset, and may lose all its segments.
     RestartAt(Offset),
     /// The records below this offset are being deleted.
     StartAtLeast(Offset),
@@ -79,8 +80,18 @@ impl Limit {
     /// Lowers an offset to the end of the truncated log.
     fn cap(self, offset: Offset) -> Offset {
         match self {
-            Self::NoneAbove(limit) | Self::RestartAt(limit) => offset.min(limit),
+            Self::NoneAbove { end, .. } | Self::RestartAt(end) => offset.min(end),
             Self::None | Self::StartAtLeast(_) => offset,
+        }
+    }
+
+    /// Returns a recovery point that the log's batches reach at every step of the change. A higher one would prove a loss after a crash.
+    fn recovery_point(self, log: &Log) -> Offset {
+        let point = self.cap(log.stored_recovery_point());
+        match self {
+            Self::NoneAbove { batches_end, .. } => point.min(batches_end),
+            Self::RestartAt(_) => point.min(log.start_offset()),
+            Self::None | Self::StartAtLeast(_) => point,
         }
     }
 
@@ -88,7 +99,9 @@ impl Limit {
     fn start_entry(self, log: &Log) -> Option<Offset> {
         let start = match self {
             Self::StartAtLeast(start) => log.start_offset().max(start),
-            Self::None | Self::NoneAbove(_) | Self::RestartAt(_) => self.cap(log.start_offset()),
+            Self::None | Self::NoneAbove { .. } | Self::RestartAt(_) => {
+                self.cap(log.start_offset())
+            }
         };
         // A start at the base of the first segment needs no entry (manager.md 7.4), unless truncation may delete that segment.
         let first = log.segments().first().map(|first| first.base_offset());
@@ -148,7 +161,7 @@ impl Checkpoints {
     fn add(&mut self, log: &Log, limit: Limit) {
         let partition = log.partition();
         let [recovery_points, log_starts, high_watermarks] = &mut self.0;
-        recovery_points.insert(partition.clone(), limit.cap(log.stored_recovery_point()));
+        recovery_points.insert(partition.clone(), limit.recovery_point(log));
         match limit.start_entry(log) {
             Some(start) => log_starts.insert(partition.clone(), start),
             None => log_starts.remove(partition),
@@ -296,7 +309,7 @@ impl Dirs {
         change: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
         let is_truncation = (limits.iter())
-            .any(|(_, limit)| matches!(limit, Limit::NoneAbove(_) | Limit::RestartAt(_)));
+            .any(|(_, limit)| matches!(limit, Limit::NoneAbove { .. } | Limit::RestartAt(_)));
         // Held until the logs have changed, so that no other thread checkpoints their old offsets.
         let mut listed = dir.checkpointing.lock();
         let updated = if is_truncation {
@@ -335,6 +348,29 @@ impl Dirs {
             let _ = self.write_starts(dir, &mut listed, &[]);
         }
         outcome
+    }
+
+    /// Durably removes a deleted log from the recovery points. On a full disk it removes the file, and the next checkpoint writes it again.
+    pub(crate) fn forget_recovery_point(dir: &LogDir, partition: &TopicPartition) -> Result<()> {
+        let _listed = dir.checkpointing.lock();
+        let fs = dir.context.fs();
+        let mut points = dir
+            .health
+            .stored_offsets(fs, RECOVERY_POINT_FILE)?
+            .unwrap_or_default();
+        points.remove(partition);
+        match dir.health.write_checkpoint(
+            fs,
+            RECOVERY_POINT_FILE,
+            checkpoint::write(&points),
+            Urgency::IfChanged,
+        ) {
+            Err(e) if e.lacks_space() => {
+                remove_file_if_exists(fs, &dir.path.join(RECOVERY_POINT_FILE))?;
+                dir.sync()
+            }
+            written => written,
+        }
     }
 
     /// Stores the present log start offsets of a directory, at the latest before its next append.
@@ -421,5 +457,7 @@ pub(in crate::manager) fn load_options(
         progress: None,
         spare_threads: Arc::default(),
         new_name: None,
+        is_replica: high_watermarks == HighWatermarks::FromCheckpoint
+            && &*partition.topic != OFFSETS_TOPIC,
     }
 }

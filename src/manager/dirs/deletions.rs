@@ -1,24 +1,36 @@
 //! Removes deleted logs from the disk after a delay, or at once when space is needed. Implements manager.md 8.
+//!
+//! The `-delete` directory is the proof that a log was deleted, and not lost. So it stays, emptied, while that proof is needed: until the
+//! checkpoint no longer lists the log, and while a directory that may hold an old copy of the log is offline.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use super::{Dirs, LogDir};
 use crate::error::Result;
-use crate::format::names::marked_dir_name;
+use crate::format::checkpoint::{Offsets, RECOVERY_POINT_FILE};
+use crate::format::names::{marked_dir_name, parse_topic_partition};
 use crate::format::uuid::Uuid;
-use crate::io::FileSystem;
 use crate::io::sync::Mutex;
+use crate::io::{FileSystem, exists};
 use crate::log::{Deleted, DirHealth, Log, group_files};
 use crate::manager::context::Context;
+use crate::sorted::SortedMap;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// The most indexes that one operation takes off the disk. Another process may be consuming whatever is freed.
 pub(in crate::manager) const BORROWED_MAX: usize = 8;
 
+/// How much later an emptied directory is tried again, if a checkpoint still lists its log.
+const RETRY_MS: i64 = 1000;
+
 /// The directories that are marked `-delete` and await their removal.
 #[derive(Debug, Default)]
-pub(in crate::manager) struct Deletions(Mutex<Vec<Deletion>>);
+pub(in crate::manager) struct Deletions {
+    waiting: Mutex<Vec<Deletion>>,
+    /// Whether startup could not load a directory.
+    is_any_dir_hidden: bool,
+}
 
 #[derive(Debug)]
 struct Deletion {
@@ -34,7 +46,7 @@ struct Deletion {
 
 impl Deletions {
     pub(crate) fn schedule(&self, dir: &LogDir, path: PathBuf, log: Weak<Log>) {
-        self.0.lock().push(Deletion {
+        self.waiting.lock().push(Deletion {
             path,
             since: dir.context.clock().monotonic(),
             health: Arc::clone(&dir.health),
@@ -43,13 +55,23 @@ impl Deletions {
         });
     }
 
+    /// Whether a log of `partition` was deleted in the log directory `dir`, and its directory is still there.
+    pub(crate) fn has_deleted(&self, dir: &Path, partition: &TopicPartition) -> bool {
+        let waiting = self.waiting.lock();
+        waiting.iter().any(|deletion| {
+            deletion.health.path() == dir
+                && deleted_partition(&deletion.path).as_ref() == Some(partition)
+        })
+    }
+
     pub(super) fn cancel(&self, path: &Path) {
-        self.0.lock().retain(|deletion| deletion.path != path);
+        self.waiting.lock().retain(|deletion| deletion.path != path);
     }
 
     /// Marks all that are scheduled so far as found at startup.
-    pub(super) fn inherited(mut self) -> Self {
-        for deletion in self.0.get_mut() {
+    pub(super) fn inherited(mut self, is_any_dir_hidden: bool) -> Self {
+        self.is_any_dir_hidden = is_any_dir_hidden;
+        for deletion in self.waiting.get_mut() {
             deletion.is_inherited = true;
         }
         self
@@ -70,27 +92,81 @@ impl Deletions {
     ) -> Result<Option<TimestampMs>> {
         let due = |deletion: &Deletion| TimestampMs(deletion.since.0.saturating_add(delay_ms));
         self.remove_if(context, |deletion| due(deletion) <= now)?;
-        Ok(self.0.lock().iter().map(due).min())
+        Ok(self.waiting.lock().iter().map(due).min())
     }
 
     fn remove_if(&self, context: &Context, is_due: impl Fn(&Deletion) -> bool) -> Result<()> {
-        let due: Vec<_> = self.0.lock().extract_if(.., |one| is_due(one)).collect();
+        let due: Vec<_> = self
+            .waiting
+            .lock()
+            .extract_if(.., |one| is_due(one))
+            .collect();
         let mut outcome = Ok(());
+        // The entries of each directory's recovery point checkpoint, which is parsed only once.
+        let mut checkpoints = SortedMap::new();
         // An offline directory is left to the next startup.
-        for deletion in due.into_iter().filter(|one| one.health.check().is_ok()) {
+        for mut deletion in due.into_iter().filter(|one| one.health.check().is_ok()) {
             if let Some(log) = deletion.log.upgrade() {
                 context.revoke_files_below(&deletion.path);
                 log.release_segments();
             }
-            // If the rename were lost, the log would return without some of its segments.
-            let renamed = deletion.health.sync_removed_names(context.fs());
-            if let Err(error) = renamed.and_then(|()| remove_tree(context.fs(), &deletion.path)) {
-                outcome = outcome.and(Err(error));
-                self.0.lock().push(deletion);
+            match self.remove(context.fs(), &deletion, &mut checkpoints) {
+                Ok(true) => continue,
+                Ok(false) => {
+                    deletion.since =
+                        TimestampMs(context.clock().monotonic().0.saturating_add(RETRY_MS));
+                }
+                Err(error) => outcome = outcome.and(Err(error)),
             }
+            self.waiting.lock().push(deletion);
         }
         outcome
     }
+
+    /// Removes the files of a deleted log, and its directory unless that is still needed. Returns whether this owner is done with it.
+    fn remove(
+        &self,
+        fs: &dyn FileSystem,
+        deletion: &Deletion,
+        checkpoints: &mut SortedMap<PathBuf, Option<Offsets>>,
+    ) -> Result<bool> {
+        let (health, path) = (&deletion.health, &deletion.path);
+        // If the rename were lost, the log would return without some of its segments.
+        health.sync_removed_names(fs)?;
+        let Some(partition) = deleted_partition(path) else {
+            return remove_tree(fs, path).map(|()| true);
+        };
+        if !checkpoints.contains_key(health.path()) {
+            checkpoints.insert(
+                health.path().to_owned(),
+                health.stored_offsets(fs, RECOVERY_POINT_FILE)?,
+            );
+        }
+        let is_listed = match &checkpoints[health.path()] {
+            Some(points) => points.get(&partition) > Some(&Offset::ZERO),
+            None => true,
+        };
+        // The entry may be that of a new log of this name.
+        let is_awaited = is_listed && !exists(fs, &health.path().join(partition.to_string()))?;
+        if !is_awaited && !self.is_any_dir_hidden {
+            return remove_tree(fs, path).map(|()| true);
+        }
+        match fs.list(path) {
+            Err(e) if e.is_not_found() => return Ok(true),
+            entries => {
+                for entry in entries? {
+                    remove_tree(fs, &path.join(&entry.name))?;
+                }
+            }
+        }
+        Ok(self.is_any_dir_hidden)
+    }
+}
+
+/// The partition whose deleted directory is `path`. The name of a long topic is shortened there, and then matches no log.
+fn deleted_partition(path: &Path) -> Option<TopicPartition> {
+    let (partition, _) = path.file_name()?.to_str()?.rsplit_once('.')?;
+    parse_topic_partition(partition)
 }
 
 impl Dirs {

@@ -1,23 +1,20 @@
 //! Finds the logs whose whole partition directory is gone, although no owner has deleted them.
 //!
-//! The evidence is the recovery point checkpoint, which lists every log. Startup drops the entries of missing logs, so a store first
-//! records them in `klog.incomplete`.
+//! The evidence is the recovery point checkpoint, which lists every log. A deleted log keeps its `-delete` directory for as long as that
+//! lists it (`deletions.rs`). The checkpoints keep the entries of a lost log until the loss is accepted. A restored archive names such a log
+//! in `klog.incomplete` instead.
 
 use std::path::{Path, PathBuf};
 
 use super::read_incomplete;
 use crate::error::Result;
 use crate::format::checkpoint::{self, Offsets, RECOVERY_POINT_FILE};
-use crate::format::names::parse_topic_partition;
-use crate::format::store_file::{self, DeletedTopics};
-use crate::format::{incomplete, marker};
+use crate::format::names::{CLUSTER_METADATA_TOPIC, parse_topic_partition};
+use crate::format::{incomplete, marker, meta_properties, store_file};
 use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed, replace_file};
-use crate::manager::read_store_file;
 use crate::sorted::SortedSet;
 use crate::types::{Offset, TopicPartition};
 
-/// A checkpoint that is this much newer than a store's last deletion no longer lists the deleted logs.
-const DELETION_MS_MAX: i64 = 60_000;
 /// A checkpoint can list hundreds of thousands of logs, which no report should name.
 const REPORTED_MAX: usize = 1000;
 
@@ -37,35 +34,78 @@ pub(crate) fn present_logs(
     Ok(found)
 }
 
-/// The logs that `dir` has lost, and that no other of `dirs` holds, up to a limit. Its owner may be running.
+/// The logs that `dir` has lost, and that no other of `dirs` holds, up to a limit. It includes logs without a synced record, and those of
+/// a broker. The owner may be running.
 pub(crate) fn missing_logs(
     fs: &dyn FileSystem,
     dirs: &[PathBuf],
     dir: &Path,
 ) -> Result<Vec<TopicPartition>> {
-    let mut missing = find(fs, dirs, dir, REPORTED_MAX)?;
-    if !missing.is_empty() {
-        // An owner may have deleted or moved a log after its checkpoint was read. It has then rewritten the checkpoint too.
-        let again = find(fs, dirs, dir, REPORTED_MAX)?;
-        missing.retain(|partition| again.contains(partition));
-    }
-    Ok(missing)
+    // Power loss can take a log that was never flushed.
+    let is_clean = exists(fs, &dir.join(marker::FILE))?;
+    let missing = missing_entries(fs, dirs, dir, is_clean)?;
+    Ok(missing.keys().take(REPORTED_MAX).cloned().collect())
 }
 
-/// Durably records the logs that the store in `dir` has lost, and returns them. Its owner calls this before it changes the directory.
-pub(in crate::manager) fn record_missing_logs(
+/// The logs with synced records that `dir` has lost, and that no other of `dirs` holds. The owner may be running. A broker's directory has
+/// none, because a broker deletes a log before its checkpoint entry.
+pub fn lost_logs(
     fs: &dyn FileSystem,
+    dirs: &[PathBuf],
     dir: &Path,
-) -> Result<Vec<TopicPartition>> {
-    let missing = find(fs, &[dir.to_owned()], dir, usize::MAX)?;
-    if !missing.is_empty() {
-        let mut recorded = read_incomplete(fs, dir)?;
-        for partition in &missing {
-            recorded.add_lost(&partition.to_string());
+) -> Result<SortedSet<TopicPartition>> {
+    let missing = missing_entries(fs, dirs, dir, false)?;
+    let mut lost: SortedSet<_> = missing.keys().cloned().collect();
+    for name in read_incomplete(fs, dir)?.take_lost().names() {
+        if !exists(fs, &dir.join(name))? {
+            lost.extend(parse_topic_partition(name));
         }
-        // A full store must open, because only then can it free space.
-        let stored = replace_file(fs, &dir.join(incomplete::FILE), &recorded.write());
-        stored.or_else(|e| if e.lacks_space() { Ok(()) } else { Err(e) })?;
+    }
+    if !lost.is_empty() && is_brokers(fs, dir)? {
+        lost.clear();
+    }
+    Ok(lost)
+}
+
+fn is_brokers(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+    let has = |name: &str| exists(fs, &dir.join(name));
+    Ok(has(&format!("{CLUSTER_METADATA_TOPIC}-0"))?
+        || has(meta_properties::FILE)? && !has(store_file::FILE)?)
+}
+
+/// The recovery points of the logs that the checkpoint of `dir` lists, and that none of `dirs` holds.
+fn missing_entries(
+    fs: &dyn FileSystem,
+    dirs: &[PathBuf],
+    dir: &Path,
+    includes_unsynced: bool,
+) -> Result<Offsets> {
+    let find = || -> Result<Offsets> {
+        let path = dir.join(RECOVERY_POINT_FILE);
+        let listed = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)?;
+        let listed = listed.and_then(Result::ok).unwrap_or_default();
+        let own = present_logs(fs, &[dir.to_owned()])?;
+        let mut missing = Offsets::default();
+        for (partition, point) in listed {
+            // The file system of a command does not list the logs that it has not selected.
+            if (includes_unsynced || point > Offset::ZERO)
+                && !own.contains(&partition)
+                && !exists(fs, &dir.join(partition.to_string()))?
+            {
+                missing.insert(partition, point);
+            }
+        }
+        if !missing.is_empty() {
+            let present = present_logs(fs, dirs)?;
+            missing.retain(|partition, _| !present.contains(partition));
+        }
+        Ok(missing)
+    };
+    let mut missing = find()?;
+    if !missing.is_empty() {
+        // An owner may have deleted or moved a log after its checkpoint was read. It has then rewritten the checkpoint too.
+        let again = find()?;
+        missing.retain(|partition, _| again.contains_key(partition));
     }
     Ok(missing)
 }
@@ -95,33 +135,4 @@ pub(crate) fn accept_missing_logs(
     } else {
         replace_file(fs, &path, &left.write())
     }
-}
-
-fn find(
-    fs: &dyn FileSystem,
-    dirs: &[PathBuf],
-    dir: &Path,
-    count_max: usize,
-) -> Result<Vec<TopicPartition>> {
-    let path = dir.join(RECOVERY_POINT_FILE);
-    let listed = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)?;
-    let mut listed = listed.and_then(Result::ok).unwrap_or_default();
-    let present = present_logs(fs, dirs)?;
-    listed.retain(|partition, _| !present.contains(partition));
-    if !listed.is_empty() && !exists(fs, &dir.join(marker::FILE))? {
-        // The owner runs or has crashed: power loss can take a log that was never flushed, and a deletion may have been interrupted.
-        let may_have_deleted = may_have_deleted(fs, dir)?;
-        listed.retain(|_, offset| *offset > Offset::ZERO && !may_have_deleted);
-    }
-    Ok(listed.keys().take(count_max).cloned().collect())
-}
-
-/// Whether a store may have deleted a topic that its checkpoint still lists. It changes `klog.store` before each deletion.
-fn may_have_deleted(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
-    if read_store_file(fs, dir).is_ok_and(|file| file.deleted == DeletedTopics::default()) {
-        return Ok(false);
-    }
-    let modified = |name| fs.stat(&dir.join(name)).map(|stat| stat.modified.0);
-    let age = modified(RECOVERY_POINT_FILE)?.saturating_sub(modified(store_file::FILE)?);
-    Ok(age < DELETION_MS_MAX)
 }

@@ -13,6 +13,7 @@ mod move_intent;
 mod offline;
 mod open;
 mod outdated;
+mod siblings;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -46,7 +47,7 @@ pub(crate) use deletions::remove_tree;
 pub(super) use deletions::{BORROWED_MAX, Deletions, delete_path, remove_oldest};
 pub(crate) use foreign_checkpoint::ForeignCheckpoint;
 pub(crate) use limit::read_stored_limit;
-pub(super) use missing::record_missing_logs;
+pub use missing::lost_logs;
 pub(crate) use missing::{accept_missing_logs, missing_logs, present_logs};
 pub(super) use move_intent::MoveIntent;
 pub(crate) use move_intent::has_moved;
@@ -55,6 +56,7 @@ use offline::Unserved;
 pub use open::MissingDir;
 pub(crate) use open::{check_restored, count_files, read_incomplete};
 pub(super) use open::{ensure_any_online, open_dirs};
+pub(crate) use siblings::empty_mount_points;
 
 /// Name of the file that holds a directory's lock.
 const LOCK_FILE: &str = ".lock";
@@ -82,12 +84,13 @@ impl Dirs {
                 dir.list_unserved(dir.context.fs());
             }
         }
+        let is_any_hidden = all.iter().any(|dir| !dir.was_loaded);
         Self {
             all,
             cleaner_offsets: Mutex::default(),
             removing_future: Mutex::default(),
             store_files: StoreFiles::default(),
-            deletions: deletions.inherited(),
+            deletions: deletions.inherited(is_any_hidden),
             registry: Arc::clone(logs),
         }
     }
@@ -169,6 +172,8 @@ pub(super) struct LogDir {
     /// Whether it was online at the end of startup, so that the manager knows all its logs.
     was_loaded: bool,
     unserved: Unserved,
+    /// The notes of moves out of it that could not be cleared.
+    left_intents: Mutex<Vec<MoveIntent>>,
     /// Whether it has rejected the last attempt to create a log in it.
     rejects_logs: AtomicBool,
     /// Held from startup to the close.
@@ -196,6 +201,7 @@ impl LogDir {
             was_clean: false,
             was_loaded: false,
             unserved: Unserved::default(),
+            left_intents: Mutex::default(),
             rejects_logs: AtomicBool::new(false),
             lock: Mutex::new(None),
             checkpoints: Checkpoints::default(),

@@ -136,6 +136,28 @@ impl MoveIntent {
     /// Leaves the note to the removal of deleted directories.
     pub(crate) fn clear_later(&self, dir: &LogDir, deletions: &Deletions) {
         deletions.schedule(dir, self.note.clone(), Weak::new());
+        self.leave_in(dir);
+    }
+
+    /// Remembers that the note could not be cleared.
+    pub(crate) fn leave_in(&self, dir: &LogDir) {
+        dir.left_intents.lock().push(self.clone());
+    }
+
+    /// Clears the notes that a failure has left in `dir` for a `partition` that has since left it. A startup would take the next log of
+    /// that name for the old one.
+    pub(crate) fn clear_left(
+        fs: &dyn FileSystem,
+        dir: &LogDir,
+        partition: &TopicPartition,
+    ) -> Result<()> {
+        let from = dir.partition_path(partition);
+        let mut left = dir.left_intents.lock();
+        for intent in left.iter().filter(|intent| intent.from == from) {
+            intent.clear(fs)?;
+        }
+        left.retain(|intent| intent.from != from);
+        Ok(())
     }
 
     /// Takes the note away, durably.

@@ -119,7 +119,7 @@ impl Dirs {
         }
     }
 
-    /// Adds to the error for an unknown log that this does not prove it to be new.
+    /// Turns the error for an unknown log into DIR_OFFLINE if an offline directory may hold it.
     pub(in crate::manager) fn explain_unknown(
         &self,
         partition: &TopicPartition,
@@ -132,7 +132,7 @@ impl Dirs {
                     error.message(),
                     dir.path.display()
                 );
-                Error::new(error.kind(), text).in_partition(partition.partition)
+                Error::new(ErrorKind::DirOffline, text).in_partition(partition.partition)
             }
             _ => error,
         }

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use super::limit::{read_stored_limit, store_limit};
 use super::meta::{check_ensemble, read_meta};
+use super::siblings::{empty_mount_points, store_siblings};
 use super::{LOCK_FILE, LogDir};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::format::incomplete::{self, Incomplete};
 use crate::format::names::{DirKind, RESTORING_DIR, SegmentFile, SegmentFileKind, classify_dir};
-use crate::format::{dir_limit, journal, marker, meta_properties, store_file};
+use crate::format::{dir_limit, journal, marker, meta_properties, siblings, store_file};
 use crate::io::{
     DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, Space, SpaceOptions,
     Spaces, borrowing_reserve, create_dir_all, read_parsed, sync_name,
@@ -45,10 +46,26 @@ pub(in crate::manager) fn open_dirs(
     options.config.broker.check_dirs(&options.dirs)?;
     let mut dirs: Vec<LogDir> = Vec::new();
     let mut seen: Vec<PathBuf> = Vec::new();
-    for given in &options.dirs {
-        let path = absolute(given)?;
+    let paths = options
+        .dirs
+        .iter()
+        .map(|given| absolute(given))
+        .collect::<Result<Vec<_>>>()?;
+    let unmounted = if options.config.broker.follows_kafka {
+        Vec::new()
+    } else {
+        empty_mount_points(fs, &paths)
+    };
+    for path in paths {
         let dir = LogDir::new(path.clone(), context);
-        match validate(fs, &path, options.missing_dir) {
+        // Nothing is created below an empty mount point.
+        let validated = match unmounted.iter().find(|error| error.path() == Some(&path)) {
+            Some(error) if options.missing_dir == MissingDir::Create || fs.stat(&path).is_ok() => {
+                Err(error.clone())
+            }
+            _ => validate(fs, &path, options.missing_dir),
+        };
+        match validated {
             Ok(canonical) => {
                 if seen.contains(&canonical) {
                     let all = options.dirs.iter().map(|dir| dir.display().to_string());
@@ -106,6 +123,9 @@ pub(in crate::manager) fn open_dirs(
         if let Err(e) = create_checkpoints(fs, &dir.path) {
             dir.fail(e, report);
         }
+    }
+    if options.access == Access::Own {
+        store_siblings(&dirs, options, context, report);
     }
     ensure_any_online(&dirs)?;
     Ok(dirs)
@@ -253,6 +273,7 @@ fn is_stored_by_klog(entry: &DirEntry) -> bool {
             marker::FILE,
             store_file::FILE,
             dir_limit::FILE,
+            siblings::FILE,
         ]
         .contains(&name)
 }

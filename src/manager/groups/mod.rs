@@ -29,7 +29,7 @@ use super::dirs::Dirs;
 use super::for_store::absent::AbsentFiles;
 use super::for_store::notes::Noted;
 use super::registry::Registry;
-use super::topics::{Topics, stored_log_id};
+use super::topics::Topics;
 use super::{LowerParts, Role, Task};
 use crate::config::TopicOverrides;
 use crate::error::{Error, ErrorKind, Result};
@@ -412,7 +412,6 @@ impl Groups {
                 && let Some(dir) = self.dirs.parent_of(&log.dir)
             {
                 let shard = FailedShard {
-                    is_created: !matches!(stored_log_id(self.context.fs(), &log.dir), Ok(None)),
                     error: log.error,
                     health: Arc::clone(dir.health()),
                 };

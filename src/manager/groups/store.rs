@@ -46,8 +46,6 @@ pub(in crate::manager) struct State {
 /// A partition of the offsets topic that failed to load.
 pub(super) struct FailedShard {
     pub(super) error: Error,
-    /// Whether klog may have created it.
-    pub(super) is_created: bool,
     /// The state of its log directory.
     pub(super) health: Arc<DirHealth>,
 }
@@ -496,14 +494,7 @@ impl State {
                 "cannot check the positions of {partition} in {OFFSETS_TOPIC}"
             ))
         };
-        // The positions in an offline offsets log stay. Their commits name their records, so each use corrects them.
-        if let Some(failed) = self
-            .failed
-            .values()
-            .find(|failed| failed.is_created && failed.is_online())
-        {
-            return Err(explain(failed.error.clone()));
-        }
+        // The positions in an offline or failed offsets log stay. Their commits name their records, so each use corrects them.
         if self.is_shared() {
             return Ok(());
         }

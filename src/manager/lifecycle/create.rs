@@ -16,7 +16,7 @@ use crate::log::{
     Event, EventKind, HighWatermark, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown,
 };
 use crate::manager::dirs::{
-    Checkpoints, LogDir, check_topic_case, delete_path, load_options, remove_tree,
+    Checkpoints, LogDir, MoveIntent, check_topic_case, delete_path, load_options, remove_tree,
 };
 use crate::manager::registry::Logs;
 use crate::manager::{HighWatermarks, History};
@@ -222,6 +222,7 @@ impl Lifecycle {
         // Otherwise a power cut could bring back an earlier attempt in another directory.
         let mut others = self.dirs.online();
         others.try_for_each(|other| other.health().sync_removed_names(fs))?;
+        MoveIntent::clear_left(fs, dir, partition).map_err(|e| dir.record_error(e))?;
         let existed = has_entry(fs, path);
         let is_current = path == dir.partition_path(partition);
         let mut is_made = false;

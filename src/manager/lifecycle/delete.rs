@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use super::Lifecycle;
 use crate::error::{ErrorKind, Result};
+use crate::format::manifest;
 use crate::format::names::SegmentFileKind;
 use crate::io::remove_file_if_exists;
 use crate::log::{EventKind, Log, Urgency};
 use crate::manager::Role;
-use crate::manager::dirs::{LogDir, delete_path, remove_tree};
+use crate::manager::dirs::{Dirs, LogDir, delete_path, remove_tree};
 use crate::manager::registry::contains;
 use crate::types::TopicPartition;
 
@@ -54,7 +55,10 @@ impl Lifecycle {
         let deleted = deleted.and(match self.dirs.checkpoint(dir, Urgency::Now) {
             Err(e) if e.is_no_space() => {
                 self.dirs.remove_waiting_files(dir);
-                self.dirs.checkpoint(dir, Urgency::BeforeAppend)
+                let stored = self.dirs.checkpoint(dir, Urgency::BeforeAppend);
+                // The emptied directories had to wait for the checkpoint.
+                self.dirs.remove_waiting_files(dir);
+                stored
             }
             // A new log of this name must not inherit the entries.
             Err(e) if e.kind() == ErrorKind::NoFiles => {
@@ -132,6 +136,10 @@ impl Lifecycle {
     fn remove_in_place(&self, log: &Log, dir: &LogDir) -> Result<()> {
         let (fs, path) = (self.context.fs(), log.dir());
         self.context.revoke_files_below(&path);
+        // Neither the manifest nor the recovery point may outlive the segments, or they would prove a loss.
+        remove_file_if_exists(fs, &path.join(manifest::FILE))?;
+        fs.sync_dir(&path)?;
+        Dirs::forget_recovery_point(dir, log.partition())?;
         for segment in log.segments().iter() {
             remove_file_if_exists(fs, &segment.path(SegmentFileKind::Log))?;
             fs.sync_dir(&path)?;

@@ -23,7 +23,7 @@ use super::topics::Topics;
 use super::{Access, LowerParts, ManagerOptions};
 use crate::error::Result;
 use crate::io::thread;
-use crate::log::{FindingKind, LoadOptions, Log, LogPlace, Stored};
+use crate::log::{FindingKind, Log, LogPlace, Stored};
 
 pub use adopt::Adopted;
 pub use create::CreateOptions;
@@ -116,10 +116,9 @@ impl Lifecycle {
     /// Loads an existing log after startup. Another process may have written to it, so it is recovered as after a crash.
     fn load(&self, place: LogPlace, stored: Stored) -> Result<Log> {
         let (partition, source) = (&place.partition, self.context.high_watermarks());
-        let options = LoadOptions {
-            config: self.topics.read_config(partition, &place.dir)?,
-            ..load_options(&self.topics.config(), stored, partition, source)
-        };
+        let mut options = load_options(&self.topics.config(), stored, partition, source);
+        options.config = self.topics.read_config(partition, &place.dir)?;
+        options.is_replica |= self.topics.is_replica(partition);
         let (log, _) = self.context.open_log(place, &options)?;
         log.published().keep_loaded_watermark(stored.high_watermark);
         Ok(log)

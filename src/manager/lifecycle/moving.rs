@@ -118,8 +118,7 @@ impl Lifecycle {
             future.check_open().is_err() && !to.holds(log) && !moving.has_left_intent;
         let mut is_copy_deleted = false;
         // The copy proves to the next startup that the move of this intent has not taken place.
-        let is_copy_needed = moving.has_left_intent && !log.is_online();
-        if !was_interrupted.get() && !is_copy_needed {
+        if !was_interrupted.get() && !moving.has_left_intent {
             // A change of the configuration writes to the future log too.
             let _no_change = self.topics.block_changes();
             let _no_swap = self.registry.block_swaps();
@@ -309,6 +308,7 @@ impl Lifecycle {
                 // The intent is true only while nothing is appended to the old directory.
                 frozen.refuse_appends(uncleared);
                 moving.has_left_intent = true;
+                intent.leave_in(from);
             }
             return Err(e);
         }

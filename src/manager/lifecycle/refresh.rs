@@ -203,7 +203,10 @@ impl Lifecycle {
         }
         // A transient failure is recorded again below if it persists.
         self.registry.remove_failed_if(|failed| {
-            is_transient(&failed.error) || !exists(self.context.fs(), &failed.dir).unwrap_or(true)
+            // A log may have failed because its directory is gone.
+            let is_deleted = failed.error.kind() != ErrorKind::CorruptState
+                && !exists(self.context.fs(), &failed.dir).unwrap_or(true);
+            is_transient(&failed.error) || is_deleted
         });
         for log in &found {
             let is_same = |other: &&Found<'_>| other.partition == log.partition;

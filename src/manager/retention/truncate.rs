@@ -44,7 +44,10 @@ impl Retention {
         let segments = log.segments();
         let left = segments.floor(target).map_or(target, |s| s.base_offset());
         self.lower_cleaner_offset(log, left)?;
-        let mut limit = Limit::NoneAbove(target);
+        let mut limit = Limit::NoneAbove {
+            end: target,
+            batches_end: log.end_after_truncation(target)?,
+        };
         if segments.floor(target).is_none() {
             limit = Limit::RestartAt(target);
             self.empty_above(log, target)?;

@@ -1,5 +1,6 @@
 //! Startup: opens the directories, then loads every log in them, in parallel. Implements manager.md 2.
 
+mod lost_logs;
 mod moves;
 mod planning;
 mod progress;
@@ -12,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::context::Context;
 use super::dirs::{Deletions, Dirs, MissingDir, ensure_any_online, open_dirs};
 use super::registry::Registry;
-use super::report::Report;
+use super::report::{Report, log_in};
 use super::topics::StoredTopics;
 use super::{Access, ManagerOptions, Role};
 use crate::error::{Error, Result};
@@ -52,6 +53,7 @@ pub(super) fn load(
         deletions: Deletions::default(),
     };
     let mut recoveries = Vec::new();
+    let lost = plan.read_checkpoints(&mut dirs, context.shared().corruption(), report);
     for (index, dir) in dirs.iter_mut().enumerate() {
         if dir.is_online() {
             match plan.list_logs(index, dir, report) {
@@ -111,6 +113,10 @@ pub(super) fn load(
     if !is_owner {
         // A log that its owner has deleted meanwhile is not a failure.
         registry.remove_failed_if(|log| is_gone(context.fs(), &log.dir));
+    }
+    for log in lost {
+        report.add_failure(log_in(&log.dir, &log.partition), &log.error);
+        registry.add_failed(&log.partition, log.role, &log.dir, log.error);
     }
     report.end_loading(&opening);
     let dirs = Dirs::new(dirs, deletions, &registry);

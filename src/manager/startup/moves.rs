@@ -5,7 +5,7 @@
 //! again, or may have been deleted and re-created. The old log is served only if no directory can hold a newer one. That is certain
 //! if the copy of its move is still a future log.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Weak;
 
 use super::planning::{Job, Plan};
@@ -25,6 +25,8 @@ enum Decision<'a> {
     Cancel,
     /// This log has replaced it.
     Replace { old: &'a Job, newer: &'a Job },
+    /// Its copy has been deleted since, in this directory.
+    Deleted { old: &'a Job, target: &'a LogDir },
     /// This directory may hold a newer log.
     Postpone { old: &'a Job, offline: &'a LogDir },
 }
@@ -94,6 +96,14 @@ impl Plan<'_> {
         if let Some(newer) = current().find(replaces_old) {
             return Decision::Replace { old, newer };
         }
+        let mut others = dirs.iter().filter(|dir| !dir.is_parent_of(&old.path));
+        if let Some(target) =
+            others.find(|dir| self.deletions.has_deleted(dir.path(), &old.partition))
+            && dirs.iter().all(LogDir::is_online)
+            && !sources.iter().any(|source| target.is_parent_of(source))
+        {
+            return Decision::Deleted { old, target };
+        }
         let mut offline = dirs.iter().filter(|dir| !dir.is_online());
         let target = offline.clone().find(|dir| dir.is_parent_of(&intent.to));
         match target.or_else(|| offline.next()) {
@@ -122,6 +132,20 @@ impl Plan<'_> {
                     text,
                 );
             }
+            Decision::Deleted { old, target } => {
+                // The deleted log may have been an earlier one of this name, so the records are kept.
+                let stray = self.keep_as_stray(dir, old)?;
+                let text = format!(
+                    "it was deleted in {} after its move there; the old copy is kept in {}; remove it if its records are not needed",
+                    target.path().display(),
+                    stray.display()
+                );
+                report.add(
+                    FindingKind::Repaired,
+                    (dir.path(), Some(&old.partition)),
+                    text,
+                );
+            }
             Decision::Postpone { old, offline } => {
                 let text = format!(
                     "the move of {} was interrupted, and the directory {} is offline and may hold newer records; \
@@ -142,6 +166,13 @@ impl Plan<'_> {
         intent.clear(&*self.options.fs)
     }
 
+    fn keep_as_stray(&self, dir: &LogDir, old: &Job) -> Result<PathBuf> {
+        let name = marked_dir_name(&old.partition, Uuid::random()?, "stray");
+        let stray = dir.path().join(name);
+        self.options.fs.rename(&old.path, &stray)?;
+        dir.sync().map(|()| stray)
+    }
+
     /// Deletes the old log if `newer` is its copy, and otherwise keeps it as a stray. Returns what to report.
     fn remove_old(
         &self,
@@ -153,11 +184,7 @@ impl Plan<'_> {
         let (fs, place) = (&*self.options.fs, newer.path.display());
         let ids = [old, newer].map(|job| stored_log_id(fs, &job.path));
         if matches!(ids, [Ok(old_id), Ok(newer_id)] if old_id != newer_id) {
-            let stray = dir
-                .path()
-                .join(marked_dir_name(&old.partition, Uuid::random()?, "stray"));
-            fs.rename(&old.path, &stray)?;
-            dir.sync()?;
+            let stray = self.keep_as_stray(dir, old)?;
             return Ok(format!(
                 "its move was interrupted, and {place} is a later log of this name; the earlier one is kept in {}; remove it if its \
                  records are not needed",

@@ -13,7 +13,7 @@ use crate::format::names::{DirKind, classify_dir};
 use crate::format::{incomplete, journal};
 use crate::io::{DirEntry, EntryKind, FileSystem};
 use crate::log::{FindingKind, LoadOptions, SpareThreads, check_link};
-use crate::manager::dirs::{Deletions, LogDir, load_options, read_incomplete, record_missing_logs};
+use crate::manager::dirs::{Deletions, LogDir, load_options, read_incomplete};
 use crate::manager::registry::Registry;
 use crate::manager::report::{Report, log_in};
 use crate::manager::topics::{BrokerView, REPLAYED_MAX, StoredTopics, unmanaged_warning};
@@ -49,7 +49,7 @@ pub(super) struct Plan<'a> {
 }
 
 impl Plan<'_> {
-    /// Reads a directory's checkpoints, removes its clean-shutdown marker, and lists the logs to load. Also returns the
+    /// Removes a directory's clean-shutdown marker, and lists the logs to load. Also returns the
     /// progress that they share.
     pub(super) fn list_logs(
         &self,
@@ -58,7 +58,6 @@ impl Plan<'_> {
         report: &mut Report,
     ) -> Result<(Vec<Job>, Arc<DirProgress>)> {
         let (options, fs) = (self.options, &*self.options.fs);
-        dir.read_checkpoints(fs, report)?;
         let mut found = Vec::new();
         let entries = fs.list(dir.path())?;
         if entries.iter().any(|entry| entry.name == incomplete::FILE) {
@@ -88,27 +87,14 @@ impl Plan<'_> {
                 text.to_owned(),
             );
         }
-        // A log that is missing from one of several directories may have moved.
-        if options.access == Access::Own
-            && options.dirs.len() == 1
-            && dir.health().rules().lists_deleted_topics
-        {
-            let loaded: HashSet<_> = found.iter().map(|(_, partition, _)| partition).collect();
-            let mut listed = dir.checkpoints().recovery_points().keys();
-            if listed.any(|partition| !loaded.contains(partition)) {
-                for partition in record_missing_logs(fs, dir.path())? {
-                    let text = "its directory is missing, although klog did not delete it";
-                    let subject = (dir.path(), Some(&partition));
-                    report.add(FindingKind::Ignored, subject, text.to_owned());
-                }
-            }
-        }
         if options.access == Access::Own && entries.iter().any(|entry| entry.name == journal::FILE)
         {
-            dir.complete_writes(
-                options.config.broker.on_corruption == OnCorruption::Fail,
-                report,
-            )?;
+            let broker = &options.config.broker;
+            let is_strict = match broker.stated_on_corruption() {
+                Some(stated) => stated == OnCorruption::Fail,
+                None => broker.is_stores(),
+            };
+            dir.complete_writes(is_strict, report)?;
         }
         let shutdown = dir.take_marker(fs)?;
         let progress = Arc::new(DirProgress::new(&options.fs, dir.path(), dir.checkpoints()));
@@ -179,6 +165,8 @@ pub(super) fn read_topics(
     }
     for job in &mut *jobs {
         job.options.config = topics.config(&job.partition, config);
+        job.options.is_replica |=
+            topics.is_replica(&job.partition) && !config.broker.rules.ignores_replica_marks;
     }
     if options.access == Access::Own
         && config.purpose() == Purpose::Program

@@ -23,10 +23,15 @@ impl Topics {
                 && &*partition.topic != OFFSETS_TOPIC
     }
 
+    /// Whether the partition is marked as a replica, and this manager honours that.
+    pub(in crate::manager) fn is_replica(&self, partition: &TopicPartition) -> bool {
+        let is_marked = self.stored.lock().is_replica(partition);
+        is_marked && !self.config().broker.rules.ignores_replica_marks
+    }
+
     /// Keeps a replica that was just loaded at its checkpointed high watermark.
     pub(in crate::manager) fn hold_replica(&self, log: &Log) {
-        let is_replica = self.stored.lock().is_replica(log.partition());
-        if is_replica && !self.config().broker.rules.ignores_replica_marks {
+        if self.is_replica(log.partition()) {
             log.make_watermark_manual();
         }
     }

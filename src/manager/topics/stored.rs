@@ -296,7 +296,7 @@ impl StoredTopics {
         Ok(content)
     }
 
-    pub(super) fn is_replica(&self, partition: &TopicPartition) -> bool {
+    pub(crate) fn is_replica(&self, partition: &TopicPartition) -> bool {
         self.member(partition)
             .is_some_and(|(_, member)| member.is_replica)
     }

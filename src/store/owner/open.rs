@@ -59,20 +59,15 @@ fn config(options: &StoreOptions, limit: Setting) -> Result<Resolved> {
     for (key, value) in CONFIG {
         set.set(key, value)?;
     }
-    // *Salvage* drops corrupt records while a log loads. A read-only log drops nothing, but with this setting it continues after a
-    // corrupt range, which its reads report.
-    set.set(
-        "klog.on.corruption",
-        if options.salvage || options.read_only {
-            "salvage"
-        } else {
-            "fail"
-        },
-    )?;
+    // *Salvage* accepts the loss of corrupt and missing records while a log loads.
+    if options.salvage {
+        set.set("klog.on.corruption", "salvage")?;
+    }
     if let Setting::Limit(bytes) = limit {
         set.set("klog.dir.max.bytes", &bytes.to_string())?;
     }
     let mut config = set.resolve()?;
+    config.broker.reads_past_corruption = options.read_only;
     config.broker.rules = ManagerRules::STORE;
     Ok(config)
 }

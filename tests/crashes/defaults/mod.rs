@@ -62,7 +62,7 @@ impl Machine {
 
     fn open(&self, keys: &str) -> Manager {
         let manager = Manager::open(self.options(keys)).unwrap();
-        assert!(manager.failed_logs().is_empty());
+        assert!(manager.failed_logs().is_empty(), "{:?}", manager.report());
         manager
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use klog::{Access, ConfigSet, FileSystem, Finding, Manager, ManagerOptions, Resolved};
 
-use super::corruption::describe;
+use super::corruption::{OFFSETS_LOG, describe};
 use super::coverage::Milestone;
 use super::defaults::check_no_loss_is_reported;
 use super::machine::VOLUMES;
@@ -14,10 +14,12 @@ use super::observe::Loss;
 use super::rules::{Checked, Rule};
 use super::script::Mode;
 use super::trace;
-use super::world::{Outcome, Program, World};
+use super::world::{Outcome, Program, World, partition};
 
 /// No producer expires during a run.
 pub(super) const KEEPS_PRODUCERS: (&str, &str) = ("producer.id.expiration.ms", "2000000000");
+
+const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 
 const MODE_KEYS: [(Mode, &str, &str); 8] = [
     (Mode::MappedAppends, "klog.append.mmap", "true"),
@@ -115,7 +117,7 @@ impl World {
 
     pub(super) fn start(&mut self) -> Checked<Loss> {
         let (mut loss, mut report) = (Loss::Memory, Vec::new());
-        let mut needs_higher_limit = false;
+        let (mut needs_higher_limit, mut accepts_corruption) = (false, false);
         loop {
             self.stop();
             if self.machine.take_has_failed_sync() {
@@ -150,6 +152,10 @@ impl World {
             if omits_limit {
                 options.config = self.broker_config_with(None);
                 self.reach(Milestone::StoredLimit);
+            }
+            if accepts_corruption {
+                let broker = &mut Arc::make_mut(&mut options.config).broker;
+                broker.state_on_corruption(klog::config::OnCorruption::Truncate);
             }
             let inner_count = self.running.inner_count;
             let opened = self.call(&process, || Manager::open(options))?;
@@ -189,6 +195,15 @@ impl World {
                 Some(e) if self.explains_lack_of_space(&e) && is_quarantine_at_limit(&e) => {
                     needs_higher_limit = true;
                 }
+                // By default a corrupt log fails. The operator accepts that by truncation, so that the log is a prefix of its model.
+                Some(e)
+                    if !accepts_corruption
+                        && !self.has(Mode::Salvage)
+                        && self.explains_corruption(None, &e) =>
+                {
+                    accepts_corruption = true;
+                }
+                Some(e) if self.is_phantom_log(&e) => self.remove_recovery_points(&e),
                 Some(e) if !was_disturbed => {
                     if !self.explains_lack_of_space(&e) {
                         self.tolerate(Rule::Progress.broken(format!("opening fails: {e:?}")))?;
@@ -217,6 +232,28 @@ impl World {
             Some(text) => Rule::NoFalseAlarm.broken(format!("the load reports: {text}")),
             None => Ok(()),
         }
+    }
+
+    /// The operator removes the checkpoint that has caused the `error`.
+    fn remove_recovery_points(&self, error: &klog::Error) {
+        let checkpoint = error.path().unwrap().with_file_name(RECOVERY_POINTS);
+        self.owner.process.kill();
+        self.machine.disk.remove_file(&checkpoint).unwrap();
+        self.machine
+            .disk
+            .sync_dir(checkpoint.parent().unwrap())
+            .unwrap();
+    }
+
+    /// Whether the error reports the loss of a log that never existed: a flipped letter has made a checkpoint list it.
+    fn is_phantom_log(&self, error: &klog::Error) -> bool {
+        let is_named = |name: &str| error.path().is_some_and(|path| path.ends_with(name));
+        self.corrupt_files
+            .iter()
+            .any(|file| file == RECOVERY_POINTS)
+            && error.message().contains("is missing, although")
+            && !is_named(OFFSETS_LOG)
+            && !(0..self.logs.len()).any(|log| is_named(&partition(log).to_string()))
     }
 
     /// Corrupt flushed bytes that cannot be saved fail their partition.

@@ -478,6 +478,10 @@ impl World {
             {
                 Ok(Outcome::Unknown)
             }
+            // An earlier fault has taken the directory offline while a reader opened it.
+            ErrorKind::DirOffline if !is_owner && error.message().contains("there is no log") => {
+                Ok(Outcome::Refused(error))
+            }
             _ if self.explains_refusal(&error) => Ok(Outcome::Refused(error)),
             _ if is_expected(self, &error) => Ok(Outcome::Refused(error)),
             _ => {

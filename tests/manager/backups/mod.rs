@@ -18,6 +18,8 @@ use klog::{
 };
 use parking_lot::Mutex;
 
+const MANIFEST: &str = "09223372036854775807.timeindex.deleted";
+
 use crate::support::engine::{NOW, append, append_in_epoch, fill, log, rec, scan, t0, v2};
 
 fn open(disk: &SimFs, dirs: &[&str]) -> Manager {
@@ -468,6 +470,7 @@ fn a_compacted_end_of_a_segment_is_followed_although_the_cleaner_checkpoint_lags
     for index in ["index", "timeindex"] {
         disk.remove_file(&path.with_extension(index)).unwrap();
     }
+    disk.remove_file(&path.with_file_name(MANIFEST)).unwrap();
     let mut config = ConfigSet::broker();
     config.set("log.cleanup.policy", "compact").unwrap();
     let (fs, config) = (Arc::new(disk.clone()) as _, config.resolve().unwrap());
@@ -486,7 +489,12 @@ fn a_compacted_end_of_a_segment_is_followed_although_the_cleaner_checkpoint_lags
 
 #[test]
 fn a_segment_that_is_shortened_after_its_compaction_does_not_replace_its_copy() {
-    for (keys, is_loss) in [(&["a", "b", "c"][..], true), (&["a", "erased"], false)] {
+    // Without the manifest, a single missing key may have been erased.
+    for (keys, has_manifest, is_loss) in [
+        (&["a", "b", "c"][..], false, true),
+        (&["a", "erased"], false, false),
+        (&["a", "lost"], true, true),
+    ] {
         let disk = SimFs::new();
         let manager = open(&disk, &["/a"]);
         let table = log(&manager, "table-0");
@@ -502,9 +510,12 @@ fn a_segment_that_is_shortened_after_its_compaction_does_not_replace_its_copy() 
         let path = Path::new("/a/table-0/00000000000000000000.log");
         let segment = disk.open(path, klog::io::OpenMode::ReadWrite).unwrap();
         segment.set_len(v2(0, &[("a", "1")]).len() as u64).unwrap();
+        if !has_manifest {
+            disk.remove_file(&path.with_file_name(MANIFEST)).unwrap();
+        }
         let done = copy(disk.clone(), &["/a"], "/backup", BackupOptions::default());
         assert_eq!(is_complete(&done), !is_loss, "{done:?}");
         let kept = records(&open(&disk, &["/backup"]), "table-0").len();
-        assert_eq!(kept, if is_loss { 4 } else { 2 });
+        assert_eq!(kept, if is_loss { keys.len() + 1 } else { 2 });
     }
 }

@@ -191,9 +191,12 @@ fn startup_keeps_a_future_log_whose_log_has_lost_records() {
         |segment| segment.write_at(b"?", 65).unwrap(),
     ];
     for lose in losses {
-        let two = changed_while_offline(|_, _| ());
+        let mut two = changed_while_offline(|_, _| ());
         let segment = Path::new(A).join("t-0/00000000000000000000.log");
         lose(&*two.disk.open(&segment, OpenMode::ReadWrite).unwrap());
+        // By default the log fails, which keeps the copy too.
+        drop(two.open().close());
+        two.keys.push(("klog.on.corruption", "truncate".to_owned()));
         assert_eq!(kept_by_startup(&two), (0..9).collect::<Vec<_>>());
     }
 }

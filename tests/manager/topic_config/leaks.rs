@@ -86,6 +86,8 @@ fn retention_on_roll_does_not_wait_for_the_delay() {
 fn segments_that_loading_deletes_are_removed() {
     let machine = Machine::with_topic("");
     machine.write("/a/log-start-offset-checkpoint", b"0\n1\nt 0 5000\n");
+    // After a clean shutdown, no log starts beyond its end.
+    machine.remove("/a/.kafka_cleanshutdown");
     let manager = machine.open("");
     assert!(count(&machine, ".log.deleted") > 0);
     machine.advance(1);

@@ -148,7 +148,10 @@ fn a_backup_follows_deletions_and_keeps_what_the_store_has_lost() {
             assert!(reports_loss(&sim, "/data"));
             assert!(!back_up(&sim) && segments_in(&sim, "/backup/t-0") == kept);
             let process = sim.start();
-            process.store().named("t").send("k", "later").unwrap();
+            // Only a log that is not compacted works without its oldest segments.
+            let sent = process.store().named("t").send("k", "later");
+            let is_oldest = first == 0 && !segments_in(&sim, "/data/t-0").is_empty();
+            assert_eq!(sent.is_ok(), is_oldest && kind != Table, "{sent:?}");
             sim.clock.advance(60_000);
             process.tick();
             process.store().close().unwrap();
@@ -192,8 +195,10 @@ fn a_crash_during_a_deletion_is_not_taken_for_a_lost_topic() {
         let config = Arc::new(ConfigSet::broker().resolve().unwrap());
         let mut options = ManagerOptions::new(vec!["/data".into()], config);
         options.fs = Arc::new(disk.clone());
-        Manager::open(options).unwrap().abandon();
-        disk.stat("/data/klog.incomplete".as_ref()).is_ok()
+        let manager = Manager::open(options).unwrap();
+        let failed = manager.failed_logs();
+        manager.abandon();
+        !failed.is_empty()
     };
     let sim = Sim::new();
     fill_table(&sim, "old");

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use klog::config::Resolved;
 use klog::error::{Error, Result};
-use klog::io::{Clock, FileSystem, SystemClock};
+use klog::io::{Clock, FileSystem, RealFs, SystemClock};
 use klog::repair::{self, Cost, Fate, Method, Plan};
-use klog::store::admin;
 use klog::types::TopicPartition;
+use klog::unstable::lost_logs;
 
 use crate::memory;
 use crate::options::args::DirArgs;
@@ -26,11 +26,11 @@ Examples:
   klog repair /var/lib/kafka/data orders-0 --salvage
   klog repair /var/lib/kafka/data --apply --quarantine /var/tmp/cut";
 
-/// Print a plan to repair corrupt logs; --apply carries it out.
+/// Print a plan to repair corrupt logs and to accept lost records; --apply carries it out.
 ///
-/// A corrupt log is truncated at its first corrupt batch, unless --salvage is given or DIR is a store, and its indexes are
-/// rebuilt. The plan shows how many records each choice loses. Removed bytes are first saved in a quarantine directory outside DIR.
-/// In a store, it also accepts the loss of segments that another program has removed.
+/// A log keeps every intact record and its log end offset, and its indexes are rebuilt. A replica or a broker's partition is truncated
+/// at its first corrupt batch instead, because it can fetch the rest again. The plan shows how many records each choice loses. Removed
+/// bytes are first saved in a quarantine directory outside DIR.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct RepairArgs {
@@ -46,10 +46,10 @@ pub(crate) struct RepairArgs {
     /// Move removed data to this folder, outside DIR [default: DIR.quarantine-TIME]
     #[arg(long, value_name = "PATH")]
     quarantine: Option<PathBuf>,
-    /// Drop only the corrupt batches and keep all others at their offsets. Use it when no replica has the records.
+    /// Drop only the corrupt batches and keep all others at their offsets, even in a replica or a broker's partition.
     #[arg(long)]
     salvage: bool,
-    /// Truncate at the first corrupt batch even in a store, which loses the intact records after it.
+    /// Truncate every log at its first corrupt batch, which loses the intact records after it and reuses their offsets.
     #[arg(long, conflicts_with = "salvage")]
     truncate: bool,
 }
@@ -94,7 +94,8 @@ fn logs_by_dir(args: &RepairArgs) -> Result<Vec<(PathBuf, Vec<TopicPartition>)>>
     let mut found = Vec::new();
     for dir in selection.dirs {
         let mut only = selection.only.clone();
-        only.retain(|partition| select::exists(&dir.join(partition.to_string())));
+        let lost = lost_logs(&RealFs, &args.dir.dirs(), &dir)?;
+        only.retain(|log| select::exists(&dir.join(log.to_string())) || lost.contains(log));
         if !only.is_empty() {
             found.push((dir, only));
         }
@@ -118,11 +119,12 @@ fn repair_dir(
         None => beside(&*fs, dir)?,
     };
     let mut out = crate::output::terminal::stdout();
-    // No replica can restore what a store loses.
-    let method = if args.salvage || !args.truncate && admin::is_store(dir) {
+    let method = if args.salvage {
         Method::Salvage
-    } else {
+    } else if args.truncate {
         Method::Truncate
+    } else {
+        Method::ByLog
     };
     if !args.apply {
         let (plan, costs) = progress::show("planning", || {
@@ -192,8 +194,10 @@ fn write_plan(
             out,
             "cost {partition} truncate_records={truncate_records} salvage_records={salvage_records}"
         )?;
-        for note in cost.notes.iter().filter(|_| method == Method::Salvage) {
-            writeln!(out, "salvage {partition}: {note}")?;
+        if method != Method::Truncate {
+            for note in &cost.notes {
+                writeln!(out, "salvage {partition}: {note}")?;
+            }
         }
     }
     let failures: Vec<_> = plan

@@ -90,7 +90,7 @@ impl<'a> Invocation<'a> {
     ) -> std::result::Result<Self, Failure> {
         let mut config = config_args::resolve_for_deletion(args, scope.first())?;
         let broker = &mut Arc::make_mut(&mut config).broker;
-        broker.on_corruption = OnCorruption::Fail;
+        broker.state_on_corruption(OnCorruption::Fail);
         // At the size limit, its writes would delete records that are in no plan.
         broker.ignore_dir_limit();
         Ok(Self {

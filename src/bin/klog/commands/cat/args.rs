@@ -70,8 +70,8 @@ pub(crate) struct CatArgs {
     /// Do not read batches, or decompressed records, larger than this.
     #[arg(long, value_name = "SIZE", value_parser = values::size::<usize>, default_value_t = memory::BATCH_BYTES)]
     pub(super) max_batch_bytes: usize,
-    /// Print every intact record and report each corrupt range on standard error. Without this flag, the first corrupt
-    /// batch ends the command with exit status 1.
+    /// Print every intact record and report each corrupt or missing range on standard error. Without this flag, the
+    /// first one ends the command with exit status 1.
     #[arg(long)]
     pub(super) skip_corrupt: bool,
 }

@@ -62,7 +62,12 @@ fn cat(args: &CatArgs) -> Exit {
     let format = args.format.resolve().map_err(Failure::Usage)?;
     group::check(args, &format).map_err(Failure::Usage)?;
     let selection = select::logs(args.log.dir.dirs(), std::slice::from_ref(&args.log.name))?;
-    let config = config_args::resolve(&args.log.dir.config, selection.only.first())?;
+    let mut config = config_args::resolve(&args.log.dir.config, selection.only.first())?;
+    if args.skip_corrupt {
+        // A reader accepts the loss only for itself.
+        let broker = &mut Arc::make_mut(&mut config).broker;
+        broker.state_on_corruption(klog::config::OnCorruption::Salvage);
+    }
     memory::allow_batches(args.max_batch_bytes);
     let filter = Filter::new(args).map_err(Failure::Usage)?;
     if matches!(format, Format::Raw) {

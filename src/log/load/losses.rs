@@ -1,0 +1,229 @@
+//! Finds the synced records that are missing from a log that is being loaded, and applies the verdict on them (`src/log/verdict.rs`).
+//!
+//! There are two proofs. The *manifest* lists the segments that must exist, with their sizes (`src/log/manifest_file.rs`). The checkpointed
+//! recovery point shows how far the log must reach.
+
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::quarantine::Quarantine;
+use super::{Attempt, Interrupt, Loader, Restart, Source, open_all};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::checkpoint::{self, RECOVERY_POINT_FILE};
+use crate::format::manifest::{LostSegment, Manifest};
+use crate::format::meta_properties;
+use crate::format::names::{DirKind, FileState, SegmentFile, classify_dir};
+use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed};
+use crate::log::manifest_file::{self, Evidence};
+use crate::log::verdict::{CURES, Damage, Policy, Verdict};
+use crate::log::{FindingKind, Shutdown, read_writer_history};
+use crate::segment::remove_files;
+use crate::types::Offset;
+
+/// Returns the evidence to use for the lost segments of a log. With `None`, loading neither looks for them nor maintains the manifest.
+pub(super) fn evidence_of_losses(source: Source<'_>, has_manifest: bool) -> Option<Evidence> {
+    if has_manifest {
+        return Some(Evidence::Manifest);
+    }
+    // There is no manifest, for example because an earlier klog release wrote the log. If the log should have one, an index without its
+    // segment is the only evidence. It is used only after a clean shutdown, because a crash can leave the indexes of a deleted segment.
+    let is_clean = source.options.shutdown == Shutdown::Clean;
+    (!source.options.config.rules.follows_kafka && is_clean).then_some(Evidence::LeftoverIndexes)
+}
+
+/// Returns the log start offset: the higher of the checkpointed one and the manifest's, so that a damaged checkpoint brings no deleted
+/// record back.
+pub(super) fn log_start(source: Source<'_>, manifest: &Manifest) -> Result<Offset> {
+    let options = source.options;
+    // A clean shutdown leaves a recovery point at or above the log start offset. A start beyond both that and the records is therefore
+    // corrupt, and would delete the whole log.
+    if options.shutdown == Shutdown::Clean
+        && options.log_start > options.recovery_point
+        && !manifest.segments.is_empty()
+        && let Some(last) = open_all(source.fs, source.dir)?.last()
+        && last.estimate_next_offset()? < options.log_start
+    {
+        return Ok(manifest.log_start);
+    }
+    Ok(options.log_start.max(manifest.log_start))
+}
+
+/// Compares the log's `files` with its `stored` manifest, before loading changes any of them. Returns the warning for a log that is served
+/// although it has lost segments.
+pub(super) fn check_segments(
+    source: Source<'_>,
+    stored: &Manifest,
+    files: &[SegmentFile],
+    evidence: Evidence,
+) -> Attempt<Option<String>> {
+    let (fs, dir) = (&**source.fs, &**source.dir);
+    let is_owner = source.rules.custody.is_owner();
+    if !is_owner && source.policy() == Policy::Kafka {
+        return Ok(None);
+    }
+    let mut manifest = manifest_file::reconciled(fs, dir, stored.clone(), files, evidence)?;
+    if !is_owner && !manifest.lost.is_empty() {
+        // The owner may be running, and may have changed the files since they were listed.
+        manifest.lost = manifest_file::lost_segments(fs, dir, evidence)?;
+    }
+    if let Some((lost, damage)) = worst_loss(source, &manifest.lost)? {
+        let text = format!("it has lost {lost}, which klog did not delete");
+        if let Err(interrupt) = apply_verdict(source, damage, lost.offsets.start, &text) {
+            if is_owner && evidence == Evidence::LeftoverIndexes {
+                // The next startup follows no clean shutdown, so it would not believe the indexes.
+                manifest_file::list_missing(fs, dir, &manifest.lost)?;
+            }
+            return Err(interrupt);
+        }
+    }
+    if is_owner && manifest != *stored {
+        // Loading must not fail on a full disk, because only an open log can free space. The next startup finds the listed segments
+        // missing again.
+        match manifest_file::store(fs, dir, &manifest) {
+            Err(e) if e.lacks_space() => {}
+            stored => stored?,
+        }
+    }
+    Ok(manifest_file::describe_losses(&manifest.lost))
+}
+
+/// Returns the first loss that is not accepted and is [`Damage::Missing`], or else the first that is [`Damage::MissingOldest`].
+fn worst_loss<'a>(
+    source: Source<'_>,
+    lost: &'a [LostSegment],
+) -> Result<Option<(&'a LostSegment, Damage)>> {
+    let mut unaccepted = lost.iter().filter(|lost| !lost.is_accepted);
+    let Some(first_loss) = unaccepted.clone().next() else {
+        return Ok(None);
+    };
+    let mut harmless_below = source.options.log_start;
+    // A tiered log has its oldest segments in remote storage.
+    if !source.options.config.cleanup_policy.compact || source.options.config.tiered {
+        let segments = open_all(source.fs, source.dir)?;
+        let first_with_records = segments.iter().find(|segment| segment.size_bytes() > 0);
+        if let Some(first) = first_with_records.or(segments.last()) {
+            harmless_below = harmless_below.max(first.base_offset());
+        }
+    }
+    Ok(Some(
+        match unaccepted.find(|lost| lost.offsets.end > harmless_below) {
+            Some(lost) => (lost, Damage::Missing),
+            None => (first_loss, Damage::MissingOldest),
+        },
+    ))
+}
+
+/// Applies the verdict on records that are missing `from` an offset on, as `text` describes. Succeeds if loading may continue.
+fn apply_verdict(source: Source<'_>, damage: Damage, from: Offset, text: &str) -> Attempt<()> {
+    let text = format!("{}: {text}", source.dir.display());
+    let error = |kind, advice| {
+        let error = Error::new(kind, format!("{text}; {advice}"));
+        error.in_file(source.dir).at_offset(from)
+    };
+    let restart = match source.policy().verdict(damage) {
+        Verdict::Warn => return Ok(()),
+        _ if source.rules.is_spared => {
+            return Err(error(ErrorKind::Cancelled, super::SPARED).into());
+        }
+        Verdict::Fail => return Err(error(ErrorKind::CorruptState, CURES).into()),
+        // A reader has accepted the loss for itself, and changes no file.
+        _ if source.rules.custody.is_read_only() => return Ok(()),
+        Verdict::Salvage => Restart::Salvage { is_flushed: true },
+        Verdict::Truncate => Restart::Refetch(from),
+    };
+    let error = error(ErrorKind::CorruptState, CURES);
+    Err(Interrupt::Restart(restart, error))
+}
+
+/// Returns the synced offsets that are missing after `end`, where the batches of the log in `dir` end.
+pub(crate) fn missing_tail(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    end: Offset,
+    log_start: Offset,
+    recovery_point: Offset,
+) -> Result<Option<Range<Offset>>> {
+    if end.max(log_start) >= recovery_point {
+        return Ok(None);
+    }
+    // A truncation inside a batch leaves the recovery point after the last batch. The writer history records that gap.
+    let history = read_writer_history(fs, dir)?;
+    let is_missing = history.has_flushed_from(end, log_start, recovery_point)
+        && !history.may_have_gap_until(recovery_point);
+    Ok(is_missing.then_some(end.max(log_start)..recovery_point))
+}
+
+impl Loader<'_> {
+    /// Checks that the recovered log, whose batches end at `end`, reaches its checkpointed recovery point.
+    pub(super) fn check_end(&mut self, end: Offset) -> Attempt<()> {
+        let source = self.source;
+        let (fs, dir, options) = (&**self.fs, &**self.dir, self.options);
+        // Corruption has ended the log early, and has had its own verdict.
+        if self.is_blocked || self.has_truncated_corruption || source.policy() == Policy::Kafka {
+            return Ok(());
+        }
+        let Some(lost) = missing_tail(fs, dir, end, options.log_start, options.recovery_point)?
+        else {
+            return Ok(());
+        };
+        // A broker lowers the recovery point only after a truncation, and records no gap. It removes the manifest when it loads a log.
+        let may_be_brokers = exists(fs, &dir.with_file_name(meta_properties::FILE))?
+            && manifest_file::read(fs, dir)? == Manifest::default();
+        // A running owner does not change the checkpoint entry of a log that it could not load.
+        let is_served = !self.rules.custody.is_owner()
+            && checkpointed_recovery_point(fs, dir)? != Some(options.recovery_point);
+        if may_be_brokers || is_served {
+            return Ok(());
+        }
+        let text = format!(
+            "offsets {}..{} were synced, but are missing at the end of the log",
+            lost.start,
+            lost.end + -1
+        );
+        // A replica already ends where it must fetch from.
+        if source.policy() != Policy::Refetch || self.rules.is_spared {
+            apply_verdict(source, Damage::Missing, lost.start, &text)?;
+        }
+        self.notes.note(FindingKind::Recovered, text);
+        Ok(())
+    }
+}
+
+fn checkpointed_recovery_point(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Offset>> {
+    let Some(DirKind::Log(partition)) = dir.file_name().map(classify_dir) else {
+        return Ok(None);
+    };
+    let path = dir.with_file_name(RECOVERY_POINT_FILE);
+    let points = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)?;
+    let points = points.and_then(Result::ok).unwrap_or_default();
+    Ok(points.get(&partition).copied())
+}
+
+/// Accepts a loss in a replica: removes the segments after the offset `from`, and forgets the losses from there on. With `saves_segments`
+/// they are saved in the quarantine first. An interrupted call can be repeated.
+pub(crate) fn truncate_at_loss(
+    fs: &Arc<dyn FileSystem>,
+    dir: &Path,
+    from: Offset,
+    saves_segments: bool,
+) -> Result<()> {
+    // The loss is stored first and forgotten last, so that a crash in between hides nothing.
+    let mut manifest = manifest_file::read_reconciled(&**fs, dir, Evidence::Manifest)?;
+    manifest.segments.retain(|base, _| *base < from);
+    manifest_file::store(&**fs, dir, &manifest)?;
+    let mut saved_bytes = 0;
+    for segment in open_all(fs, &dir.into())?.iter().rev() {
+        if segment.base_offset() <= from {
+            break;
+        }
+        if saves_segments && segment.size_bytes() > 0 {
+            Quarantine::of(&**fs, dir).save_segment(segment, saved_bytes)?;
+            saved_bytes += segment.size_bytes();
+        }
+        remove_files(&**fs, dir, segment.base_offset(), FileState::Live)?;
+        fs.sync_dir(dir)?;
+    }
+    manifest.lost.retain(|lost| lost.offsets.start < from);
+    manifest_file::store(&**fs, dir, &manifest)
+}

@@ -1,0 +1,152 @@
+//! Tells an empty mount point from a new disk. Each directory of a manager stores the ids of all of them in `klog.dirs`.
+//!
+//! Otherwise the logs of a disk that is not mounted would be created again, and their offsets would be given out twice.
+
+use std::path::{Path, PathBuf};
+
+use super::LogDir;
+use crate::config::Purpose;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::meta_properties;
+use crate::format::names::{DirKind, classify_dir};
+use crate::format::siblings::{FILE, Member, Siblings, hash_of};
+use crate::format::uuid::Uuid;
+use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, read_parsed, replace_file};
+use crate::manager::ManagerOptions;
+use crate::manager::context::Context;
+use crate::manager::report::Report;
+
+fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Siblings>> {
+    let parse = |content: &[u8]| Ok(Siblings::parse(content));
+    let found = read_parsed(fs, &dir.join(FILE), SMALL_FILE_BYTES_MAX, parse)?;
+    Ok(found.and_then(Result::ok).flatten())
+}
+
+/// Returns an error for each of the absolute `paths` that is empty or missing, although a sibling belongs there.
+pub(crate) fn empty_mount_points(fs: &dyn FileSystem, paths: &[PathBuf]) -> Vec<Error> {
+    if paths.len() < 2 {
+        return Vec::new();
+    }
+    // A directory that cannot be read fails later, with its own error.
+    let files: Vec<_> = paths
+        .iter()
+        .map(|path| read(fs, path).ok().flatten())
+        .collect();
+    let members: Vec<Member> = files
+        .iter()
+        .flatten()
+        .flat_map(|file| file.members.clone())
+        .collect();
+    let is_present = |member: &Member| files.iter().flatten().any(|file| file.id == member.id);
+    if members.iter().all(is_present) {
+        return Vec::new();
+    }
+    // If a directory is no longer at its stored path, the stored paths of its siblings mean nothing either.
+    let mut has_moved = false;
+    for (path, file) in paths.iter().zip(&files) {
+        if let Some(file) = file {
+            let path_hash = hash_of(path);
+            has_moved |= !file.members.contains(&Member {
+                id: file.id,
+                path_hash,
+            });
+        }
+    }
+    let mut errors = Vec::new();
+    for (path, file) in paths.iter().zip(&files) {
+        let is_known = has_moved
+            || members
+                .iter()
+                .any(|member| member.path_hash == hash_of(path));
+        if file.is_none() && is_known && has_no_data(fs, path) {
+            let text = format!(
+                "the log directory {} is empty, but its siblings know a directory in its place; mount its disk; if the disk is lost, \
+                 restore a backup there, or let the program open its directories once without this one",
+                path.display()
+            );
+            errors.push(Error::new(ErrorKind::DirOffline, text).in_file(path));
+        }
+    }
+    errors
+}
+
+/// A directory with a log has been restored, and one with `meta.properties` has been formatted. Both replace a lost disk on purpose.
+fn has_no_data(fs: &dyn FileSystem, path: &Path) -> bool {
+    match fs.list(path) {
+        Ok(entries) => entries.iter().all(|entry| {
+            entry.name != meta_properties::FILE
+                && !matches!(classify_dir(&entry.name), DirKind::Log(_))
+        }),
+        Err(e) => e.is_not_found(),
+    }
+}
+
+/// Stores in each online directory who its siblings are. A directory in which that fails goes offline, unless it only lacks space.
+pub(super) fn store_siblings(
+    dirs: &[LogDir],
+    options: &ManagerOptions,
+    context: &Context,
+    report: &mut Report,
+) {
+    let is_program = options.config.purpose() == Purpose::Program;
+    let is_brokers = dirs.iter().any(|dir| dir.id().is_some());
+    if options.config.broker.follows_kafka || !is_program && is_brokers {
+        return;
+    }
+    let fs = context.fs();
+    let store = |dir: &LogDir, file: &Siblings| {
+        context.essential(|| replace_file(fs, &dir.path.join(FILE), &file.write()))
+    };
+    let own_file = |dir: &LogDir| -> Result<Option<Siblings>> {
+        let stored = read(fs, &dir.path)?;
+        if stored.is_some() || dirs.len() == 1 {
+            return Ok(stored);
+        }
+        let file = Siblings {
+            id: Uuid::random()?,
+            members: Vec::new(),
+        };
+        store(dir, &file).map(|()| Some(file))
+    };
+    let mut files = Vec::new();
+    for dir in dirs.iter().filter(|dir| dir.is_online()) {
+        match own_file(dir) {
+            Ok(file) => files.extend(file.map(|file| (dir, file))),
+            Err(e) if e.lacks_space() => {}
+            Err(e) => dir.fail(e, report),
+        }
+    }
+    let mut members: Vec<Member> = Vec::new();
+    for (dir, file) in &files {
+        members.push(Member {
+            id: file.id,
+            path_hash: hash_of(&dir.path),
+        });
+    }
+    // Only a program drops the directories that it no longer names. A command may be given any of them. An offline directory may be any.
+    if !is_program || !dirs.iter().all(LogDir::is_online) {
+        for stored in files.iter().flat_map(|(_, file)| &file.members) {
+            if members.iter().all(|member| member.id != stored.id) {
+                members.push(*stored);
+            }
+        }
+    }
+    for (dir, file) in files {
+        let is_current = members.len() == file.members.len()
+            && members.iter().all(|member| file.members.contains(member));
+        // A command may reach a directory through another path than its program does.
+        if is_current || !is_program && !file.members.is_empty() {
+            continue;
+        }
+        match store(
+            dir,
+            &Siblings {
+                id: file.id,
+                members: members.clone(),
+            },
+        ) {
+            Err(e) if !e.lacks_space() => dir.fail(e, report),
+            _ => {}
+        }
+    }
+}

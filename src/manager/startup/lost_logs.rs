@@ -1,0 +1,110 @@
+//! Applies the verdict on the logs whose whole partition directory is gone (`src/log/verdict.rs`).
+
+use std::path::PathBuf;
+
+use super::planning::Plan;
+use crate::config::OnCorruption;
+use crate::error::{Error, ErrorKind, Result};
+use crate::io::create_dir_all;
+use crate::log::verdict::{CURES, Damage, Policy, Verdict};
+use crate::log::{CorruptionRules, Custody, FindingKind};
+use crate::manager::dirs::{LogDir, accept_missing_logs, lost_logs};
+use crate::manager::report::Report;
+use crate::manager::{Access, FailedLog, HighWatermarks, Role};
+use crate::types::Offset;
+
+impl Plan<'_> {
+    /// Reads the checkpoints of the directories, and returns the lost logs that must fail. A directory in which that fails goes offline.
+    pub(super) fn read_checkpoints(
+        &self,
+        dirs: &mut [LogDir],
+        rules: &CorruptionRules,
+        report: &mut Report,
+    ) -> Vec<FailedLog> {
+        for dir in dirs.iter_mut().filter(|dir| dir.is_online()) {
+            if let Err(e) = dir.read_checkpoints(&*self.options.fs, report) {
+                dir.fail(e, report);
+            }
+        }
+        let mut failed = Vec::new();
+        for dir in &*dirs {
+            // The search lists the other directories too. If one of them fails, it is repeated without that one.
+            while dir.is_online() {
+                let online = dirs.iter().filter(|dir| dir.is_online());
+                let paths: Vec<_> = online.clone().map(|dir| dir.path().to_owned()).collect();
+                match self.check_lost_logs(dir, &paths, rules, report) {
+                    Ok(lost) => {
+                        failed.extend(lost);
+                        break;
+                    }
+                    Err(e) => {
+                        let culprit = online.clone().find(|other| e.path() == Some(other.path()));
+                        culprit.unwrap_or(dir).fail(e, report);
+                    }
+                }
+            }
+        }
+        failed
+    }
+
+    /// Returns the lost logs of `dir` that must fail. Gives one whose loss is accepted an empty directory, in which loading then keeps its
+    /// log end offset. `dirs` are the online directories.
+    fn check_lost_logs(
+        &self,
+        dir: &LogDir,
+        dirs: &[PathBuf],
+        rules: &CorruptionRules,
+        report: &mut Report,
+    ) -> Result<Vec<FailedLog>> {
+        let (options, fs) = (self.options, &*self.options.fs);
+        let is_replica = options.high_watermarks == HighWatermarks::FromCheckpoint;
+        let mut failed = Vec::new();
+        for partition in lost_logs(fs, dirs, dir.path())? {
+            let path = dir.partition_path(&partition);
+            let rules = rules.of_log(&path);
+            // A repair has already accepted the losses of the logs that it works on.
+            let is_spared = rules.is_spared || matches!(rules.custody, Custody::Repair);
+            let policy = match rules.stated {
+                _ if is_spared => Policy::Fail,
+                None if options.config.broker.follows_kafka => Policy::Kafka,
+                None | Some(OnCorruption::Fail) => Policy::Fail,
+                stated => Policy::of(
+                    stated,
+                    options.config.log_config(&partition.topic),
+                    is_replica,
+                ),
+            };
+            let end = dir.checkpoints().stored(&partition).recovery_point;
+            let mut text = format!(
+                "{} is missing, although klog did not delete it",
+                path.display()
+            );
+            if end > Offset::ZERO {
+                text = format!("{text}; it had the offsets up to {}", end + -1);
+            }
+            let verdict = policy.verdict(Damage::Missing);
+            if verdict == Verdict::Fail {
+                let kind = if rules.is_spared {
+                    ErrorKind::Cancelled
+                } else {
+                    ErrorKind::CorruptState
+                };
+                let error = Error::new(kind, format!("{text}; {CURES}")).in_file(&path);
+                failed.push(FailedLog {
+                    error: error.in_partition(partition.partition),
+                    partition,
+                    role: Role::Current,
+                    dir: path,
+                });
+                continue;
+            }
+            if verdict == Verdict::Salvage && options.access == Access::Own {
+                create_dir_all(fs, &path)?;
+                let mut unchanged = dir.checkpoints().recovery_points().clone();
+                accept_missing_logs(fs, dir.path(), &mut unchanged, &|log| *log == partition)?;
+            }
+            report.add(FindingKind::Ignored, (dir.path(), Some(&partition)), text);
+        }
+        Ok(failed)
+    }
+}
