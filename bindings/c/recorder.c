@@ -28,7 +28,11 @@ int main(int argc, char **argv) {
     options.dirs = (const char **)&argv[1];
     options.dir_count = 1;
     options.flags = KLOG_OPEN_CREATE_DIRS;
+    /* A recorder must keep running, so it accepts the loss of damaged records. */
+    must(klog_config_create(KLOG_CONFIG_BROKER, &options.config, &err));
+    must(klog_config_load(options.config, "klog.on.corruption=salvage", KLOG_NTS, &err));
     must(klog_manager_open(&options, &manager, &err));
+    klog_config_close(options.config);
 
     klog_log log;
     klog_log_options create = KLOG_INIT(klog_log_options);

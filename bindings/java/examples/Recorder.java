@@ -36,7 +36,9 @@ public final class Recorder {
             System.err.println("Usage: Recorder DIR");
             System.exit(2);
         }
-        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).createDirs(true);
+        // A recorder must keep running, so it accepts the loss of damaged records.
+        KlogConfig salvage = KlogConfig.broker().set("klog.on.corruption", "salvage");
+        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).createDirs(true).config(salvage);
         KlogConfig config = KlogConfig.topic().set("retention.bytes", 10_000_000);
         try (KlogManager manager = KlogManager.open(options);
                 KlogLog log = manager.log(new TopicPartition("sample-lines", 0), new KlogLogOptions().create(true).config(config))) {

@@ -29,7 +29,9 @@ func main() {
 }
 
 func run(ctx context.Context, dir string) (err error) {
-	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true})
+	// A recorder must keep running, so it accepts the loss of damaged records.
+	salvage := klog.Config{"klog.on.corruption": "salvage"}
+	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true, Config: salvage})
 	if err != nil {
 		return err
 	}
