@@ -291,7 +291,11 @@ fn check_logs(healthy: &Home, random: &mut Random) {
             &[],
             &damaged.config(),
         );
-        if copied.is_ok_and(|(_, found)| found.iter().all(|f| f.kind != FindingKind::Failed)) {
+        // A copy keeps the proof of a loss. One that ends at corruption is marked as incomplete instead.
+        let is_complete = !backup.dir.join("klog.incomplete").exists();
+        if copied.is_ok_and(|(_, found)| {
+            is_complete || found.iter().all(|f| f.kind != FindingKind::Failed)
+        }) {
             check(&backup.open());
         }
         // A restart must not forget the loss.
@@ -320,6 +324,28 @@ fn a_damaged_file_of_a_copy_changes_no_result() {
     let (source, backup) = (write_logs(false), new_home());
     copy(&real_fs(), &source.dir, &backup.dir, &[], &source.config()).unwrap();
     check_logs(&backup, &mut Random::from_env("damage"));
+}
+
+#[test]
+fn a_file_that_is_damaged_beside_an_open_reader_changes_no_result() {
+    let mut random = Random::from_env("damage");
+    let healthy = write_logs(false);
+    let expected = call_logs(&healthy.follow());
+    for file in files_below(&healthy.dir) {
+        for harm in [Harm::Remove, Harm::Empty, Harm::Shorten, Harm::Flip] {
+            let damaged = healthy.copied();
+            let reader = damaged.follow();
+            harm.apply(&damaged.dir.join(&file), &mut random);
+            println!("{harm:?} {}", file.display());
+            for _ in 0..2 {
+                // The calls must be right even if the program ignores a failed refresh.
+                let _ = reader.refresh();
+                assert_same_or_error(&call_logs(&reader), &expected, |call| {
+                    is_excused(&file, harm, call)
+                });
+            }
+        }
+    }
 }
 
 const KEYS: usize = 24;

@@ -93,25 +93,33 @@ fn worst_loss<'a>(
     source: Source<'_>,
     lost: &'a [LostSegment],
 ) -> Result<Option<(&'a LostSegment, Damage)>> {
-    let mut unaccepted = lost.iter().filter(|lost| !lost.is_accepted);
-    let Some(first_loss) = unaccepted.clone().next() else {
+    let mut unaccepted = lost.iter().filter(|lost| !lost.is_accepted).peekable();
+    let Some(&first_loss) = unaccepted.peek() else {
         return Ok(None);
     };
-    let mut harmless_below = source.options.log_start;
+    let config = &source.options.config;
     // A tiered log has its oldest segments in remote storage.
-    if !source.options.config.cleanup_policy.compact || source.options.config.tiered {
-        let segments = open_all(source.fs, source.dir)?;
-        let first_with_records = segments.iter().find(|segment| segment.size_bytes() > 0);
-        if let Some(first) = first_with_records.or(segments.last()) {
-            harmless_below = harmless_below.max(first.base_offset());
+    let may_lose_oldest = !config.cleanup_policy.compact || config.tiered;
+    let segments = open_all(source.fs, source.dir)?;
+    let first_with_records = segments.iter().find(|segment| segment.size_bytes() > 0);
+    let mut harmless_below = source.options.log_start;
+    if may_lose_oldest && let Some(first) = first_with_records.or(segments.last()) {
+        harmless_below = harmless_below.max(first.base_offset());
+    }
+    for lost in unaccepted {
+        // Somebody has put an oldest segment back, after a load has stored its loss.
+        let returned = segments
+            .iter()
+            .find(|segment| segment.base_offset() == lost.offsets.start);
+        let is_back = match returned {
+            Some(segment) if may_lose_oldest => segment.estimate_next_offset()? >= lost.offsets.end,
+            _ => false,
+        };
+        if lost.offsets.end > harmless_below && !is_back {
+            return Ok(Some((lost, Damage::Missing)));
         }
     }
-    Ok(Some(
-        match unaccepted.find(|lost| lost.offsets.end > harmless_below) {
-            Some(lost) => (lost, Damage::Missing),
-            None => (first_loss, Damage::MissingOldest),
-        },
-    ))
+    Ok(Some((first_loss, Damage::MissingOldest)))
 }
 
 /// Applies the verdict on records that are missing `from` an offset on, as `text` describes. Succeeds if loading may continue.

@@ -11,6 +11,7 @@ use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::changes::DirWatch;
 use crate::io::{FileIdentity, FileSystem, exists};
 use crate::log::load::list_segment_files;
+use crate::log::manifest_file;
 use crate::log::segments::SegmentList;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
@@ -132,6 +133,28 @@ impl Listing {
             }
         }
         Ok(true)
+    }
+
+    /// Whether the manifest still knows a closed segment that is missing from the later listing `now`. The owner unlists a segment before
+    /// it deletes it.
+    pub(super) fn may_have_lost(
+        &self,
+        now: &Self,
+        active: Offset,
+        fs: &dyn FileSystem,
+        dir: &Path,
+    ) -> Result<bool> {
+        let mut gone: Vec<Offset> = self.bases_below(active).collect();
+        gone.retain(|base| now.log(*base).is_none());
+        if gone.is_empty() {
+            return Ok(false);
+        }
+        let manifest = manifest_file::read(fs, dir)?;
+        let is_known = |base: &Offset| {
+            manifest.segments.contains_key(base)
+                || manifest.lost.iter().any(|lost| lost.offsets.contains(base))
+        };
+        Ok(gone.iter().any(is_known))
     }
 
     /// Whether another file now has the name of one of these segments.

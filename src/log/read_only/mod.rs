@@ -524,6 +524,11 @@ impl Refresher {
         if is_unknown {
             return Ok(Some(Attempt::Reload(active)));
         }
+        // Loading decides what a loss means.
+        let (fs, dir) = (self.local.fs(), self.local.dir());
+        if seen.listing.may_have_lost(now, active, fs, &dir)? {
+            return Ok(Some(Attempt::Reload(active)));
+        }
         // Even if the listing is unchanged, it can differ from the segments in memory: loading may have completed an interrupted swap on
         // the overlay only. So compare the two as well, unless the `.swap` files are still there.
         let is_same = difference == Difference::Unchanged

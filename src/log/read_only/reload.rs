@@ -182,7 +182,7 @@ impl Refresher {
             clock: self.local.clock(),
             dir: &dir,
             options: &options,
-            rules: &CorruptionRules::default(),
+            rules: self.local.shared().corruption(),
             // Whether the log start offset checkpoint is malformed, in the log directory that holds the log now.
             has_lost_log_starts: match place {
                 Some(place) => place.health.has_lost_log_starts(),

@@ -206,6 +206,8 @@ impl Shard {
 
     /// Replays the records that the table does not reflect yet.
     pub(super) fn catch_up(&mut self, log: &Arc<Log>) -> Result<()> {
+        // A read-only log ends at corruption, which may hide any later commit.
+        log.published().check_not_blocked()?;
         let is_same =
             self.source.0.as_ptr() == Arc::as_ptr(log) && self.source.1 == log.cut_count();
         if is_same && self.next >= log.end_offset().0 {
