@@ -11,7 +11,7 @@ pub use crate::format::manifest::LostSegment;
 pub use crate::format::store_file::{DeletedTopics, Identity, StoreFile};
 pub use crate::io::host::free_inodes;
 pub use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
-pub use crate::manager::lost_logs;
+pub use crate::manager::{check_mounted, lost_logs};
 pub use crate::service::tail::start_of_tail;
 pub use crate::sorted::{OrderBy, SortedMap, SortedSet};
 pub use crate::store::for_command::{

@@ -15,7 +15,7 @@ use crate::format::{partition_metadata, store_file};
 use crate::inspect::view::partitions;
 use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed};
 use crate::log::FindingKind;
-use crate::manager::{present_logs, read_store_file, remove_tree, stored_log_id};
+use crate::manager::{PresentLogs, read_store_file, remove_tree, stored_log_id};
 use crate::sorted::OrderBy;
 use crate::types::{TimestampMs, TopicPartition};
 
@@ -96,7 +96,9 @@ impl Run<'_> {
             let mut deleted = self.targets[to].logs_other_than(&present);
             deleted.retain(|partition| self.sources.loss_of(partition).is_none());
             let mut lost = self.targets[to].lost_logs()?;
-            lost.retain(|partition| !present.contains(partition));
+            lost.retain(|partition| {
+                !present.contains(partition) && self.sources.loss_of(partition).is_none()
+            });
             if prunes {
                 self.prune(to, deleted, &lost)?;
             } else {
@@ -175,7 +177,7 @@ impl Run<'_> {
 impl Target {
     /// The logs that the checkpoints list, and that have no directory.
     fn lost_logs(&self) -> Result<Vec<TopicPartition>> {
-        let present = present_logs(&*self.fs, std::slice::from_ref(&self.path))?;
+        let present = PresentLogs::list(&*self.fs, std::slice::from_ref(&self.path), &self.path)?;
         let listed = self.checkpoints.logs();
         Ok(listed.filter(|log| !present.contains(log)).collect())
     }

@@ -20,6 +20,7 @@ use super::stage::{Snapshot, Staged, staged_path};
 use super::target::{STAGED, TAIL, Target};
 use super::{Copied, links};
 use crate::error::Result;
+use crate::format::manifest::LostSegment;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::writer_history::{self, WriterHistory};
 use crate::format::{epoch_checkpoint, log_properties, manifest, partition_metadata, roll_marker};
@@ -256,6 +257,12 @@ fn store_manifest(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
     }
     wanted.log_start = wanted.log_start.min(staged.copied.start);
     wanted.lost.clone_from(&staged.lost);
+    if let Some(offsets) = staged.lost_tail.clone() {
+        wanted.lost.push(LostSegment {
+            offsets,
+            is_accepted: false,
+        });
+    }
     // A killed copy may have unlisted them without a sync.
     let removes_segments = !layout.obsolete.is_empty() || !layout.beyond.is_empty();
     if wanted != held || removes_segments && exists(fs, &dir.join(manifest::FILE))? {

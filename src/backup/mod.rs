@@ -35,7 +35,7 @@ use crate::inspect::view::{holders, partitions};
 use crate::inspect::{Selection, ensure_is_dir, is_within};
 use crate::io::{EntryKind, FileSystem, absolute, exists, read_file};
 use crate::log::{Finding, FindingKind, check_link};
-use crate::manager::read_store_file;
+use crate::manager::{introduce_siblings, read_store_file};
 use crate::sorted::{OrderBy, SortedSet};
 use crate::types::{Offset, TopicPartition};
 
@@ -334,6 +334,13 @@ impl<'a> Run<'a> {
             let lacking = source.losses.keys().filter(is_lacking);
             let lacking = lacking.map(|name| (name.clone(), source.hash)).collect();
             self.targets[to].inherit_losses(lacking)?;
+            for (partition, end) in &source.lost_ends {
+                if !self.targets.iter().any(|target| target.holds(partition)) {
+                    self.targets[to]
+                        .checkpoints
+                        .store_end(partition, *end, Offset::ZERO)?;
+                }
+            }
         }
         for ((target, missing), is_update) in self.targets.iter_mut().zip(missing).zip(is_update) {
             // After an interrupted update, a missing log is part of the earlier state.
@@ -376,6 +383,12 @@ impl<'a> Run<'a> {
         for target in &mut self.targets {
             target.finish(&self.sources.dirs, is_whole)?;
         }
+        let paths: Vec<_> = self
+            .targets
+            .iter()
+            .map(|target| target.path.clone())
+            .collect();
+        introduce_siblings(&*self.targets[0].fs, &paths, &paths)?;
         self.done
             .copied
             .order_by(|a, b| a.partition.cmp(&b.partition));

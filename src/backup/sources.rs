@@ -11,7 +11,7 @@ use super::stage::loading;
 use super::{failure, is_offsets, warning};
 use crate::config::{LogConfig, OnCorruption, Resolved, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::checkpoint::RECOVERY_POINT_FILE;
+use crate::format::checkpoint::{Offsets, RECOVERY_POINT_FILE};
 use crate::format::crc::crc32c;
 use crate::format::incomplete::{self, Incomplete};
 use crate::format::meta_properties;
@@ -40,6 +40,8 @@ pub(super) struct Source {
     pub(super) unfinished: Incomplete,
     /// Its logs and files that are missing, or that differ from its inventory: their names, and what is wrong with each.
     pub(super) losses: SortedMap<String, Vec<String>>,
+    /// The recovery points of the selected logs that it has lost. A backup keeps them, so that it gives out none of their offsets again.
+    pub(super) lost_ends: Offsets,
     /// What its inventory does not list, and the backup ignores.
     warnings: Vec<Finding>,
 }
@@ -98,9 +100,11 @@ impl Source {
             lost.add_lost(name);
             losses.insert(name.to_owned(), vec![lost.to_string()]);
         }
-        for partition in missing_logs(&**fs, dirs, dir)? {
+        let mut lost_ends = missing_logs(&**fs, dirs, dir)?;
+        lost_ends.retain(|partition, _| is_selected(&partition.to_string()));
+        for partition in lost_ends.keys() {
             let name = partition.to_string();
-            if is_selected(&name) && !losses.contains_key(&name) {
+            if !losses.contains_key(&name) {
                 let text = format!(
                     "{name} is missing, but the checkpoints list it; restore it, or accept the loss with `klog repair`"
                 );
@@ -117,6 +121,7 @@ impl Source {
             hash: crc32c(fs.canonicalize(dir)?.as_os_str().as_bytes()),
             unfinished,
             losses,
+            lost_ends,
             warnings: ignored.chain(unsupported).collect(),
         })
     }
@@ -371,19 +376,32 @@ fn load(
 /// The offsets at the end or the start of a log that its checkpoints count and its segments lack. Only a clean shutdown brings
 /// the log start offset up to date with retention.
 fn lost_ends(view: &View<'_>, log: &Log) -> Result<Option<Range<Offset>>> {
-    let (facts, end) = (&view.facts, log.end_offset());
-    let flushed = facts.recovery_point.unwrap_or_default();
-    if let Some(lost) = missing_tail(&*view.files, &view.dir, end, log.start_offset(), flushed)?
-        && !(facts.is_live && may_be_truncating(view, log)?)
-    {
+    if let Some(lost) = lost_tail(view, log)? {
         return Ok(Some(lost));
     }
+    let facts = &view.facts;
     let first = log.segments().as_slice().first().map(|s| s.base_offset());
     let start = facts
         .log_start
         .filter(|_| facts.is_clean && !log.config().tiered);
     let lost = start.zip(first).map(|(start, first)| start..first);
     Ok(lost.filter(|lost| lost.start >= Offset::ZERO && !lost.is_empty()))
+}
+
+/// The synced offsets that are missing at the end of a log.
+pub(super) fn lost_tail(view: &View<'_>, log: &Log) -> Result<Option<Range<Offset>>> {
+    let flushed = view.facts.recovery_point.unwrap_or_default();
+    let lost = missing_tail(
+        &*view.files,
+        &view.dir,
+        log.end_offset(),
+        log.start_offset(),
+        flushed,
+    )?;
+    if lost.is_some() && view.facts.is_live && may_be_truncating(view, log)? {
+        return Ok(None);
+    }
+    Ok(lost)
 }
 
 /// Whether a running owner may explain a recovery point beyond the end of a view. A broker lowers it only after a truncation.

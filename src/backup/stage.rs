@@ -1,11 +1,13 @@
 //! Writes what the copy of a log lacks into files beside it. No load uses them, so the copy does not change.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::compare::{Existing, Layout, Part, Prefix, Verified};
 use super::continuity::{Extent, Shortfall, shortfall};
 use super::deleted::Replaced;
+use super::sources::lost_tail;
 use super::state::{Entries, commits, epochs, snapshots};
 use super::target::{STAGED, TAIL, Target};
 use super::{Copied, OVERWRITE, Run, kraft, shortened};
@@ -54,6 +56,8 @@ pub(super) struct Staged {
     pub(super) writers: WriterHistory,
     /// The source's losses, so that the copy is not compared with them again.
     pub(super) lost: Vec<LostSegment>,
+    /// The offsets that only the source's recovery point shows as lost. The copy's own recovery point is its end.
+    pub(super) lost_tail: Option<Range<Offset>>,
     pub(super) commits: group_files::Commits,
     pub(super) epochs: Vec<u8>,
     /// The producer snapshots for the last segment and the log end offset. Replaying the copy would forget the producers
@@ -299,6 +303,7 @@ impl<'a> Stager<'a> {
             properties: PropertiesFile::read(source, &view.dir)?,
             writers: read_writer_history(source, &view.dir)?,
             lost,
+            lost_tail: lost_tail(view, log)?,
             commits,
             epochs: epoch_checkpoint::write(&epochs(view, log, prefix.start)?),
             snapshots: match prefix.corruption {

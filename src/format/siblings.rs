@@ -21,6 +21,15 @@ pub(crate) struct Member {
     pub(crate) path_hash: u32,
 }
 
+impl Member {
+    pub(crate) fn at(id: Uuid, path: &Path) -> Self {
+        Self {
+            id,
+            path_hash: hash_of(path),
+        }
+    }
+}
+
 /// Paths are only compared, so the file needs no way to spell every one.
 pub(crate) fn hash_of(path: &Path) -> u32 {
     let normal: std::path::PathBuf = path.components().collect();

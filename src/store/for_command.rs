@@ -138,7 +138,9 @@ pub fn is_job_id(id: &str) -> bool {
 pub fn describe_incomplete(fs: &dyn crate::io::FileSystem, dir: &Path) -> Option<String> {
     let mut unfinished = crate::manager::read_incomplete(fs, dir).ok()?;
     // The next owner records these.
-    for partition in crate::manager::missing_logs(fs, &[dir.to_owned()], dir).unwrap_or_default() {
+    for (partition, _) in
+        crate::manager::missing_logs(fs, &[dir.to_owned()], dir).unwrap_or_default()
+    {
         unfinished.add_lost(&partition.to_string());
     }
     (!unfinished.is_empty()).then(|| unfinished.to_string())

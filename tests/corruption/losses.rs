@@ -3,6 +3,8 @@
 use std::fs;
 
 use klog::ErrorKind;
+use klog::format::names::marked_dir_name;
+use klog::format::uuid::Uuid;
 use klog::log::WriteDurability;
 use klog::manager::{CreateOptions, Pass};
 use klog::types::{Offset, TopicPartition};
@@ -59,6 +61,59 @@ fn a_lost_log_is_not_created_again() {
         }
         manager.close().unwrap();
     }
+}
+
+#[test]
+fn an_entry_with_a_similar_name_hides_no_lost_log() {
+    for leftover in ["t-0.bak", "t-0.1-stray", "t-0.1-delete"] {
+        let home = Home::new().with_klog_defaults();
+        let manager = home.open();
+        fill(&t0(&manager), 5);
+        manager.close().unwrap();
+        fs::rename(home.dir.join("t-0"), home.dir.join(leftover)).unwrap();
+        assert_eq!(home.open().failed_logs().len(), 1, "{leftover}");
+    }
+}
+
+#[test]
+fn a_deletion_that_a_crash_interrupts_is_no_loss() {
+    for topic in ["t".to_owned(), "t".repeat(249)] {
+        let (home, partition) = (
+            Home::new().with_klog_defaults(),
+            TopicPartition::new(&*topic, 0),
+        );
+        let manager = home.open();
+        fill(&log(&manager, &partition.to_string()), 5);
+        manager.close().unwrap();
+        home.forget_marker();
+        let deleted = marked_dir_name(&partition, Uuid::ZERO, "delete");
+        fs::rename(home.dir.join(partition.to_string()), home.dir.join(deleted)).unwrap();
+        for _ in 0..2 {
+            let manager = home.open();
+            assert_eq!(manager.failed_logs().len(), 0);
+            manager.close().unwrap();
+        }
+    }
+}
+
+#[test]
+fn an_oldest_segment_that_is_put_back_is_read_again() {
+    let home = Home::new().with_klog_defaults();
+    let manager = home.open();
+    fill(&t0(&manager), 5);
+    t0(&manager).roll().unwrap();
+    fill(&t0(&manager), 5);
+    manager.close().unwrap();
+    let oldest = home.read("0.log");
+    home.remove("0.log");
+    let manager = home.open();
+    assert_eq!(t0(&manager).start_offset(), Offset(5));
+    manager.close().unwrap();
+
+    home.write("0.log", &oldest[..oldest.len() / 5]);
+    assert_eq!(home.open().failed_logs().len(), 1);
+    home.write("0.log", &oldest);
+    assert_eq!(offsets(&t0(&home.open()), 0).len(), 10);
 }
 
 #[test]

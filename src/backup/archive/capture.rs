@@ -9,7 +9,7 @@ use crate::backup::sources::Sources;
 use crate::backup::{ROUNDS_MAX, failure, is_offsets};
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::checkpoint::{self, LOG_START_FILE};
+use crate::format::checkpoint::{self, LOG_START_FILE, Offsets};
 use crate::format::journal::USED_FILE;
 use crate::format::names::{
     CLUSTER_METADATA_TOPIC, REMOTE_INDEX_CACHE, SegmentFile, SegmentFileKind,
@@ -40,6 +40,8 @@ pub(super) struct CapturedDir {
     pub(super) path: PathBuf,
     pub(super) audience: Audience,
     pub(super) files: Vec<(String, Content)>,
+    /// The recovery points of the logs that it has lost.
+    pub(super) lost_ends: Offsets,
     /// The folder marks the logs as tiered where the broker's metadata is stored elsewhere.
     pub(super) has_remote_index_cache: bool,
 }
@@ -204,6 +206,7 @@ impl Capture {
             path: path.clone(),
             audience: Audience::of(fs, [path])?,
             files,
+            lost_ends: source.lost_ends.clone(),
             has_remote_index_cache: exists(fs, &path.join(REMOTE_INDEX_CACHE))?,
         });
         Ok(())

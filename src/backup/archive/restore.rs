@@ -29,6 +29,7 @@ use crate::format::inventory::{self, Inventory};
 use crate::format::manifest;
 use crate::format::marker;
 use crate::format::names::{RESTORING_DIR, SegmentFile, SegmentFileKind, marked_dir_name};
+use crate::format::siblings;
 use crate::format::uuid::Uuid;
 use crate::inspect::inventory::measure;
 use crate::inspect::{is_within, lock_dir, pooled, read_offsets};
@@ -37,7 +38,7 @@ use crate::io::{
     exists, read_parsed, replace_file,
 };
 use crate::log::Shutdown;
-use crate::manager::{BrokerView, StoredTopics, remove_tree};
+use crate::manager::{BrokerView, StoredTopics, introduce_siblings, remove_tree};
 use crate::segment::sync_if_exists;
 use crate::sorted::SortedSet;
 use crate::types::{Offset, TopicPartition};
@@ -136,6 +137,7 @@ impl Restore {
         let inventory = self.receiver.verified()?;
         if self.phase == Phase::Staging {
             self.complete_staged(inventory, config)?;
+            introduce_siblings(&*self.fs, &self.staged_dirs(), &self.dirs)?;
             self.phase = Phase::Moving;
             for dir in &self.dirs {
                 replace_file(&*self.fs, &inventory_file(dir), &inventory.write())?;
@@ -354,7 +356,7 @@ fn find(fs: &dyn FileSystem, dir: &Path) -> Result<Found> {
     if let Some(inventory) = &inventory {
         let paths = inventory.items.keys();
         listed.extend(paths.filter_map(|path| path.split('/').nth(1)));
-        listed.insert(marker::FILE);
+        listed.extend([marker::FILE, siblings::FILE]);
     }
     let (mut moved, mut others) = (Vec::new(), Vec::new());
     for DirEntry { name, .. } in entries {

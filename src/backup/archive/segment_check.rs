@@ -66,7 +66,7 @@ impl<'a> SegmentCheck<'a> {
             .filter(|end| next < *end && !self.has_gaps)?;
         let (path, last) = (self.origin.display(), end + -1);
         let text = format!(
-            "{path}: offsets {next}..{last} are missing from its end; restore a backup, or accept the loss with `klog repair --salvage --apply`"
+            "{path}: offsets {next}..{last} are missing from its end; restore a backup, or accept the loss with `klog repair --apply`"
         );
         Some(Error::new(ErrorKind::CorruptState, text))
     }

@@ -46,7 +46,7 @@ impl Capture {
         for (index, dir) in self.dirs.iter().enumerate() {
             sender.audience = dir.audience;
             sender.folder(&index.to_string())?;
-            checkpoints.push(checkpoint_files(&self.logs, index));
+            checkpoints.push(checkpoint_files(&self.logs, index, &dir.lost_ends));
         }
         for log in self.logs {
             let (root, partition) = (&self.dirs[log.from].path, log.partition.clone());
@@ -66,7 +66,11 @@ impl Capture {
 }
 
 /// The names and contents of the checkpoints of the directory `from`.
-fn checkpoint_files(logs: &[CapturedLog], from: usize) -> Vec<(String, Content)> {
+fn checkpoint_files(
+    logs: &[CapturedLog],
+    from: usize,
+    lost_ends: &Offsets,
+) -> Vec<(String, Content)> {
     let names = [
         RECOVERY_POINT_FILE,
         LOG_START_FILE,
@@ -74,6 +78,8 @@ fn checkpoint_files(logs: &[CapturedLog], from: usize) -> Vec<(String, Content)>
         HIGH_WATERMARK_FILE,
     ];
     let mut files = names.map(|name| (name, Offsets::default()));
+    let [(_, recovery_points), ..] = &mut files;
+    recovery_points.clone_from(lost_ends);
     for log in logs.iter().filter(|log| log.from == from) {
         let Some(entries) = &log.checkpoints else {
             continue;

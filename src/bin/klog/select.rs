@@ -219,6 +219,14 @@ pub(crate) fn logs(dirs: Vec<PathBuf>, names: &[Name]) -> Result<Selection> {
     }
     let mut only = SortedSet::new();
     for name in names {
+        // A topic may have partitions on any disk.
+        if !name
+            .partition
+            .as_ref()
+            .is_some_and(|partition| all.contains(partition))
+        {
+            klog::unstable::check_mounted(&RealFs, &dirs)?;
+        }
         let of_topic: Vec<_> = all
             .iter()
             .filter(|known| *known.topic == name.text)

@@ -9,7 +9,7 @@ use crate::format::checkpoint::Offsets;
 use crate::format::marker;
 use crate::format::names::CLUSTER_METADATA_TOPIC;
 use crate::io::{FileSystem, exists};
-use crate::manager::{BrokerView, lost_logs, present_logs};
+use crate::manager::{BrokerView, PresentLogs, lost_logs};
 use crate::types::Offset;
 
 /// Checks `dir`, one of `dirs`, whose checkpoints have the entries `listed`.
@@ -21,7 +21,7 @@ pub(super) fn check(
     is_live: bool,
     report: &mut Report,
 ) -> Result<()> {
-    let present = present_logs(fs, dirs)?;
+    let present = PresentLogs::list(fs, dirs, dir)?;
     let is_clean = exists(fs, &dir.join(marker::FILE))?;
     let lost = lost_logs(fs, dirs, dir)?;
     for (partition, offset) in listed {
@@ -56,7 +56,7 @@ pub(super) fn check_assigned(
 ) -> Result<()> {
     let metadata = dir.join(format!("{CLUSTER_METADATA_TOPIC}-0"));
     if exists(fs, &metadata)? {
-        let present = present_logs(fs, dirs)?;
+        let present = PresentLogs::list(fs, dirs, dir)?;
         let mut assigned = BrokerView::assigned(fs, dirs, &metadata);
         assigned
             .retain(|partition| !present.contains(partition) && !listed.contains_key(partition));

@@ -9,7 +9,10 @@ use std::path::{Path, PathBuf};
 use super::read_incomplete;
 use crate::error::Result;
 use crate::format::checkpoint::{self, Offsets, RECOVERY_POINT_FILE};
-use crate::format::names::{CLUSTER_METADATA_TOPIC, parse_topic_partition};
+use crate::format::names::{
+    CLUSTER_METADATA_TOPIC, DirKind, classify_dir, marked_dir_name, parse_topic_partition,
+};
+use crate::format::uuid::Uuid;
 use crate::format::{incomplete, marker, meta_properties, store_file};
 use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed, replace_file};
 use crate::sorted::SortedSet;
@@ -18,33 +21,63 @@ use crate::types::{Offset, TopicPartition};
 /// A checkpoint can list hundreds of thousands of logs, which no report should name.
 const REPORTED_MAX: usize = 1000;
 
-/// The partitions that have a directory, including one that is marked as deleted, future or stray.
-pub(crate) fn present_logs(
-    fs: &dyn FileSystem,
-    dirs: &[PathBuf],
-) -> Result<SortedSet<TopicPartition>> {
-    let mut found = SortedSet::new();
-    for dir in dirs {
-        for entry in fs.list(dir)? {
-            let name = entry.name.to_string_lossy();
-            let unmarked = name.rsplit_once('.').map(|(partition, _)| partition);
-            found.extend(parse_topic_partition(&name).or_else(|| parse_topic_partition(unmarked?)));
-        }
-    }
-    Ok(found)
+/// The directories that explain the entries in the checkpoints of one log directory.
+#[derive(Default)]
+pub(crate) struct PresentLogs {
+    /// The current and future logs of any directory.
+    logs: SortedSet<TopicPartition>,
+    /// The names of the deleted and stray logs of this directory, up to their ids.
+    marked: SortedSet<String>,
 }
 
-/// The logs that `dir` has lost, and that no other of `dirs` holds, up to a limit. It includes logs without a synced record, and those of
-/// a broker. The owner may be running.
-pub(crate) fn missing_logs(
-    fs: &dyn FileSystem,
-    dirs: &[PathBuf],
-    dir: &Path,
-) -> Result<Vec<TopicPartition>> {
+impl PresentLogs {
+    /// Lists `dirs`, for the checkpoints of `own`, which is one of them.
+    pub(crate) fn list(fs: &dyn FileSystem, dirs: &[PathBuf], own: &Path) -> Result<Self> {
+        let mut found = Self::default();
+        for dir in dirs {
+            // After a clean shutdown of klog the checkpoints list no deleted log, so an entry is that of a later log with the same name.
+            let may_list_deleted =
+                dir == own && (!exists(fs, &dir.join(marker::FILE))? || is_brokers(fs, dir)?);
+            for entry in fs.list(dir)? {
+                match classify_dir(&entry.name) {
+                    DirKind::Log(partition) | DirKind::Future(partition) => {
+                        _ = found.logs.insert(partition)
+                    }
+                    DirKind::Delete | DirKind::Stray if may_list_deleted => {
+                        found
+                            .marked
+                            .insert(without_id(&entry.name.to_string_lossy()).to_owned());
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    pub(crate) fn contains(&self, partition: &TopicPartition) -> bool {
+        // A long topic is shortened in a marked name.
+        let is_marked = |mark| {
+            self.marked
+                .contains(without_id(&marked_dir_name(partition, Uuid::ZERO, mark)))
+        };
+        self.logs.contains(partition) || is_marked("delete") || is_marked("stray")
+    }
+}
+
+fn without_id(marked_name: &str) -> &str {
+    marked_name
+        .rsplit_once('.')
+        .map_or(marked_name, |(name, _)| name)
+}
+
+/// The recovery points of the logs that `dir` has lost, and that no other of `dirs` holds, up to a limit. It includes logs without a synced
+/// record, and those of a broker. The owner may be running.
+pub(crate) fn missing_logs(fs: &dyn FileSystem, dirs: &[PathBuf], dir: &Path) -> Result<Offsets> {
     // Power loss can take a log that was never flushed.
     let is_clean = exists(fs, &dir.join(marker::FILE))?;
     let missing = missing_entries(fs, dirs, dir, is_clean)?;
-    Ok(missing.keys().take(REPORTED_MAX).cloned().collect())
+    Ok(missing.into_iter().take(REPORTED_MAX).collect())
 }
 
 /// The logs with synced records that `dir` has lost, and that no other of `dirs` holds. The owner may be running. A broker's directory has
@@ -84,7 +117,7 @@ fn missing_entries(
         let path = dir.join(RECOVERY_POINT_FILE);
         let listed = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)?;
         let listed = listed.and_then(Result::ok).unwrap_or_default();
-        let own = present_logs(fs, &[dir.to_owned()])?;
+        let own = PresentLogs::list(fs, &[dir.to_owned()], dir)?;
         let mut missing = Offsets::default();
         for (partition, point) in listed {
             // The file system of a command does not list the logs that it has not selected.
@@ -96,7 +129,7 @@ fn missing_entries(
             }
         }
         if !missing.is_empty() {
-            let present = present_logs(fs, dirs)?;
+            let present = PresentLogs::list(fs, dirs, dir)?;
             missing.retain(|partition, _| !present.contains(partition));
         }
         Ok(missing)
@@ -118,7 +151,7 @@ pub(crate) fn accept_missing_logs(
     points: &mut Offsets,
     is_selected: &dyn Fn(&TopicPartition) -> bool,
 ) -> Result<()> {
-    let present = present_logs(fs, &[dir.to_owned()])?;
+    let present = PresentLogs::list(fs, &[dir.to_owned()], dir)?;
     points.retain(|partition, _| present.contains(partition) || !is_selected(partition));
     let stored = read_incomplete(fs, dir)?;
     let mut left = stored.clone();

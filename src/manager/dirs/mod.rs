@@ -48,7 +48,7 @@ pub(super) use deletions::{BORROWED_MAX, Deletions, delete_path, remove_oldest};
 pub(crate) use foreign_checkpoint::ForeignCheckpoint;
 pub(crate) use limit::read_stored_limit;
 pub use missing::lost_logs;
-pub(crate) use missing::{accept_missing_logs, missing_logs, present_logs};
+pub(crate) use missing::{PresentLogs, accept_missing_logs, missing_logs};
 pub(super) use move_intent::MoveIntent;
 pub(crate) use move_intent::has_moved;
 pub(crate) use offline::History;
@@ -56,7 +56,8 @@ use offline::Unserved;
 pub use open::MissingDir;
 pub(crate) use open::{check_restored, count_files, read_incomplete};
 pub(super) use open::{ensure_any_online, open_dirs};
-pub(crate) use siblings::empty_mount_points;
+pub use siblings::check_mounted;
+pub(crate) use siblings::{empty_mount_points, introduce_siblings};
 
 /// Name of the file that holds a directory's lock.
 const LOCK_FILE: &str = ".lock";

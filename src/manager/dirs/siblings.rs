@@ -11,7 +11,7 @@ use crate::format::meta_properties;
 use crate::format::names::{DirKind, classify_dir};
 use crate::format::siblings::{FILE, Member, Siblings, hash_of};
 use crate::format::uuid::Uuid;
-use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, read_parsed, replace_file};
+use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, absolute, exists, read_parsed, replace_file};
 use crate::manager::ManagerOptions;
 use crate::manager::context::Context;
 use crate::manager::report::Report;
@@ -45,11 +45,7 @@ pub(crate) fn empty_mount_points(fs: &dyn FileSystem, paths: &[PathBuf]) -> Vec<
     let mut has_moved = false;
     for (path, file) in paths.iter().zip(&files) {
         if let Some(file) = file {
-            let path_hash = hash_of(path);
-            has_moved |= !file.members.contains(&Member {
-                id: file.id,
-                path_hash,
-            });
+            has_moved |= !file.members.contains(&Member::at(file.id, path));
         }
     }
     let mut errors = Vec::new();
@@ -68,6 +64,15 @@ pub(crate) fn empty_mount_points(fs: &dyn FileSystem, paths: &[PathBuf]) -> Vec<
         }
     }
     errors
+}
+
+/// Fails if one of `dirs` is an empty mount point, so that it is unknown which logs they hold.
+pub fn check_mounted(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Result<()> {
+    let paths = dirs
+        .iter()
+        .map(|dir| absolute(dir))
+        .collect::<Result<Vec<_>>>()?;
+    empty_mount_points(fs, &paths).pop().map_or(Ok(()), Err)
 }
 
 /// A directory with a log has been restored, and one with `meta.properties` has been formatted. Both replace a lost disk on purpose.
@@ -94,23 +99,13 @@ pub(super) fn store_siblings(
         return;
     }
     let fs = context.fs();
-    let store = |dir: &LogDir, file: &Siblings| {
-        context.essential(|| replace_file(fs, &dir.path.join(FILE), &file.write()))
-    };
-    let own_file = |dir: &LogDir| -> Result<Option<Siblings>> {
-        let stored = read(fs, &dir.path)?;
-        if stored.is_some() || dirs.len() == 1 {
-            return Ok(stored);
-        }
-        let file = Siblings {
-            id: Uuid::random()?,
-            members: Vec::new(),
-        };
-        store(dir, &file).map(|()| Some(file))
-    };
     let mut files = Vec::new();
     for dir in dirs.iter().filter(|dir| dir.is_online()) {
-        match own_file(dir) {
+        let file = match read(fs, &dir.path) {
+            Ok(None) if dirs.len() > 1 => context.essential(|| create(fs, &dir.path)).map(Some),
+            stored => stored,
+        };
+        match file {
             Ok(file) => files.extend(file.map(|file| (dir, file))),
             Err(e) if e.lacks_space() => {}
             Err(e) => dir.fail(e, report),
@@ -118,10 +113,16 @@ pub(super) fn store_siblings(
     }
     let mut members: Vec<Member> = Vec::new();
     for (dir, file) in &files {
-        members.push(Member {
-            id: file.id,
-            path_hash: hash_of(&dir.path),
-        });
+        // A command may reach a directory through another path than its program does.
+        let stored = file
+            .members
+            .iter()
+            .find(|member| member.id == file.id && !is_program);
+        members.push(
+            stored
+                .copied()
+                .unwrap_or_else(|| Member::at(file.id, &dir.path)),
+        );
     }
     // Only a program drops the directories that it no longer names. A command may be given any of them. An offline directory may be any.
     if !is_program || !dirs.iter().all(LogDir::is_online) {
@@ -132,21 +133,66 @@ pub(super) fn store_siblings(
         }
     }
     for (dir, file) in files {
-        let is_current = members.len() == file.members.len()
-            && members.iter().all(|member| file.members.contains(member));
-        // A command may reach a directory through another path than its program does.
-        if is_current || !is_program && !file.members.is_empty() {
-            continue;
-        }
-        match store(
-            dir,
-            &Siblings {
-                id: file.id,
-                members: members.clone(),
-            },
-        ) {
+        match context.essential(|| store_members(fs, &dir.path, &file, &members)) {
             Err(e) if !e.lacks_space() => dir.fail(e, report),
             _ => {}
         }
     }
+}
+
+/// Makes siblings of the directories that a copy or a restore has `filled`, unless they are a broker's or have siblings already. Their files
+/// will be opened at `paths`.
+pub(crate) fn introduce_siblings(
+    fs: &dyn FileSystem,
+    filled: &[PathBuf],
+    paths: &[PathBuf],
+) -> Result<()> {
+    if filled.len() < 2 {
+        return Ok(());
+    }
+    for dir in filled {
+        let has_siblings = read(fs, dir)?.is_some_and(|file| !file.members.is_empty());
+        if has_siblings || exists(fs, &dir.join(meta_properties::FILE))? {
+            return Ok(());
+        }
+    }
+    let (mut files, mut members) = (Vec::new(), Vec::new());
+    for (dir, path) in filled.iter().zip(paths) {
+        let file = create(fs, dir)?;
+        members.push(Member::at(file.id, path));
+        files.push(file);
+    }
+    for (dir, file) in filled.iter().zip(&files) {
+        store_members(fs, dir, file, &members)?;
+    }
+    Ok(())
+}
+
+/// Gives a directory its id, which must be durable before a sibling lists it.
+fn create(fs: &dyn FileSystem, dir: &Path) -> Result<Siblings> {
+    let file = Siblings {
+        id: Uuid::random()?,
+        members: Vec::new(),
+    };
+    replace_file(fs, &dir.join(FILE), &file.write())?;
+    Ok(file)
+}
+
+/// Replaces the `stored` file of `dir`, unless it has these `members`.
+fn store_members(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    stored: &Siblings,
+    members: &[Member],
+) -> Result<()> {
+    if members.len() == stored.members.len()
+        && members.iter().all(|member| stored.members.contains(member))
+    {
+        return Ok(());
+    }
+    let file = Siblings {
+        id: stored.id,
+        members: members.to_vec(),
+    };
+    replace_file(fs, &dir.join(FILE), &file.write())
 }

@@ -286,6 +286,65 @@ fn a_loss_that_only_the_checkpoints_show_is_reported_by_all_commands() {
 }
 
 #[test]
+fn a_copy_and_a_restore_of_a_loss_give_out_no_offset_again() {
+    let last = "data/orders-0/00000000000000000024.log";
+    for loss in [
+        &format!("truncate -s 0 {last}"),
+        &format!("rm {last}"),
+        "rm -r data/orders-0",
+    ] {
+        let shell = shell();
+        let next_offset = |dir: &str| {
+            shell.run(&format!("rm -f {dir}/klog.incomplete"));
+            shell.run(&format!(
+                "klog repair {dir} orders-0 --apply --quarantine q-{dir}"
+            ));
+            shell.run(&format!(
+                "echo new | klog append --template=%V {dir} orders-0"
+            ));
+            shell.run(&format!("klog cat {dir} orders-0 --template=%o | tail -1"))
+        };
+        shell.run("cp -r data healthy");
+        shell.run(loss);
+        shell.run("klog copy data copy # exits with 1");
+        shell.run("klog backup data -o a.tar # exits with 1");
+        shell.run("klog restore a.tar.damaged restored # exits with 1");
+        let expected = next_offset("healthy");
+        for dir in ["copy", "restored"] {
+            fails(
+                &shell,
+                &format!("echo new | klog append --template=%V {dir} orders-0"),
+                1,
+                "klog repair",
+            );
+            assert_eq!(next_offset(dir), expected, "{dir} after {loss}");
+        }
+    }
+}
+
+#[test]
+fn every_command_that_fills_several_directories_makes_them_siblings() {
+    for fill in [
+        "klog copy a,b x,y",
+        "klog backup a,b -o a.tar && klog restore a.tar x,y",
+        "mv a x && mv b w && mkdir y && klog recover x,w,y && rm -r w",
+    ] {
+        let shell = shell();
+        shell.run("mkdir a b && echo 1 | klog append --template=%V a,b t-0 --create && echo 1 | klog append --template=%V a,b u-0 --create");
+        shell.run(fill);
+        shell.run("mv y unmounted && mkdir y");
+        for verb in [
+            "delete-topic x,y u",
+            "config x,y u",
+            "cat x,y u",
+            "repair x,y --apply",
+        ] {
+            fails(&shell, &format!("klog {verb}"), 1, "mount its disk");
+        }
+    }
+}
+
+#[test]
 fn a_segment_that_ends_early_is_reported() {
     for len in [0, 126] {
         let shell = shell();

@@ -62,6 +62,12 @@ fn files(disk: &SimFs) -> Vec<(PathBuf, Vec<u8>)> {
     files.retain(|(path, _)| {
         !path.ends_with(".lock") && !path.to_string_lossy().contains("-delete/")
     });
+    // Each restore draws new ids for its directories.
+    for (path, content) in &mut files {
+        if path.ends_with("klog.dirs") {
+            content.fill(0);
+        }
+    }
     files
 }
 

@@ -231,6 +231,7 @@ fn partitions_of_topic(args: &TopicConfigArgs) -> Result<Vec<TopicPartition>> {
     let (Some(topic), dir) = (&args.topic, &args.dir.dir) else {
         return Ok(Vec::new());
     };
+    klog::unstable::check_mounted(&klog::io::RealFs, &args.dir.dirs())?;
     let (mut found, mut hint) = (Vec::new(), "`klog ls` lists the logs".to_owned());
     for partition in select::partitions(&args.dir.dirs())? {
         if *partition.topic == **topic {

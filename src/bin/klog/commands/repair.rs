@@ -10,7 +10,7 @@ use klog::error::{Error, Result};
 use klog::io::{Clock, FileSystem, RealFs, SystemClock};
 use klog::repair::{self, Cost, Fate, Method, Plan};
 use klog::types::TopicPartition;
-use klog::unstable::lost_logs;
+use klog::unstable::{check_mounted, lost_logs};
 
 use crate::memory;
 use crate::options::args::DirArgs;
@@ -87,6 +87,7 @@ fn repair(args: &RepairArgs) -> Exit {
 fn logs_by_dir(args: &RepairArgs) -> Result<Vec<(PathBuf, Vec<TopicPartition>)>> {
     let dirs = args.dir.dirs();
     let Some(name) = &args.name else {
+        check_mounted(&RealFs, &dirs)?;
         return Ok(dirs.into_iter().map(|dir| (dir, Vec::new())).collect());
     };
     name.check_changeable()?;

@@ -63,13 +63,9 @@ impl Verb for RestoreArgs {
         if !summary.is_damaged() {
             return Ok(code);
         }
-        let remedy = if self.check {
-            "restore it and run `klog repair DIR --salvage --apply`"
-        } else {
-            "run `klog repair DIR --salvage --apply` before anything opens the directory, because recovery would truncate a corrupt log"
-        };
         eprintln!(
-            "klog: this is the archive of a damaged source; use an older backup, or {remedy}"
+            "klog: this is the archive of a damaged source; use an older backup, or accept the loss in the restored directory with \
+             `klog repair DIR --salvage --apply`"
         );
         Ok(ExitCode::FAILURE)
     }
