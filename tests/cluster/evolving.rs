@@ -147,6 +147,7 @@ fn a_recreated_partition_may_appear_after_the_first_one_was_pushed() {
     // As a follower may find the directory while the owner is creating the partitions.
     let (second, aside) = (site.path("d/staggered-1"), site.path("aside"));
     std::fs::rename(&second, &aside).unwrap();
+    site.forget_logs("d");
     site.run(&push);
     std::fs::rename(&aside, &second).unwrap();
     site.expect(&push, 0, "staggered-1: the store has deleted");

@@ -83,6 +83,8 @@ fn an_obstacle_to_the_next_state_is_reported_at_once() {
     assert_eq!(stopped(), "null");
 
     std::fs::remove_dir_all(site.path("d/held-b-0")).unwrap();
+    site.expect(&format!("{push} --status"), 1, "held-b-0 is missing");
+    site.forget_logs("d");
     assert!(stopped().contains("by one without held-b"));
 }
 

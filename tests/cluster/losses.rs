@@ -124,8 +124,8 @@ fn no_loss_passes_in_silence_in_the_commits_in_unsent_records_or_in_a_standby() 
             fs::remove_dir_all(&commits).unwrap();
         } else {
             fs::remove_file(commits.join(format!("{:020}.log", 0))).unwrap();
-            site.run("repair d --apply");
         }
+        site.run("repair d --apply");
         site.expect(&push, 1, "its lost committed offsets");
         site.run(&format!("{push} --continue-after omitted"));
         site.run(&push);
@@ -172,15 +172,15 @@ fn a_store_that_lacks_only_commits_needs_an_override() {
 #[test]
 fn a_pull_reports_what_its_directory_has_lost() {
     let site = Site::new();
-    site.kafka("create shrunk 1 retention.ms=-1");
-    site.kafka("produce shrunk-0 none plain 0 20");
-    site.run("pull d shrunk -b");
-    let segment = site.path(&format!("d/shrunk-0/{:020}.log", 0));
+    site.kafka("create dwindled 1 retention.ms=-1");
+    site.kafka("produce dwindled-0 none plain 0 20");
+    site.run("pull d dwindled -b");
+    let segment = site.path(&format!("d/dwindled-0/{:020}.log", 0));
     let bytes = fs::read(&segment).unwrap();
     fs::remove_file(&segment).unwrap();
-    site.expect("pull d shrunk -b", 1, "it has lost");
+    site.expect("pull d dwindled -b", 1, "it has lost");
     fs::write(&segment, bytes).unwrap();
-    site.expect("pull d shrunk -b", 0, " end=20");
-    fs::remove_dir_all(site.path("d/shrunk-0")).unwrap();
-    site.expect("pull d shrunk -b", 1, "shrunk-0 is missing");
+    site.expect("pull d dwindled -b", 0, " end=20");
+    fs::remove_dir_all(site.path("d/dwindled-0")).unwrap();
+    site.expect("pull d dwindled -b", 1, "dwindled-0 is missing");
 }

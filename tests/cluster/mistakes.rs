@@ -168,6 +168,8 @@ fn a_state_keeps_a_partition_that_was_removed_by_hand() {
     site.run(&push);
     site.run("copy d backup");
     std::fs::remove_dir_all(site.path("d/halved-1")).unwrap();
+    site.expect(&push, 1, "halved-1 is missing");
+    site.forget_logs("d");
     site.expect(&push, 1, "lists no deletion");
 
     // The topic may be created again with fewer.

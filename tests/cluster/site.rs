@@ -263,6 +263,11 @@ impl Site {
         pairs.collect::<Vec<_>>().join(" ")
     }
 
+    /// Removes the checkpoint that proves which logs `dir` must have.
+    pub(crate) fn forget_logs(&self, dir: &str) {
+        std::fs::remove_file(self.path(dir).join("recovery-point-offset-checkpoint")).unwrap();
+    }
+
     /// The values that a request of the Java consumer returns.
     pub(crate) fn consume(&self, request: &str) -> String {
         let lines = self.kafka(&format!("consume {request}"));

@@ -55,6 +55,7 @@ fn a_moved_directory_without_log_ids_is_recognised() {
     for other in ["payments-0", "users-0"] {
         fs::remove_dir_all(site.path("d").join(other)).unwrap();
     }
+    site.forget_logs("d");
     site.expect(&format!("push d {OPTIONS}"), 0, "orders-0 records=27 ");
     fs::rename(site.path("d"), site.path("e")).unwrap();
     site.expect(&format!("push e {OPTIONS}"), 0, "orders-0 records=0 ");
