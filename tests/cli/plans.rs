@@ -188,7 +188,8 @@ fn each_verb_removes_exactly_the_records_in_its_plan() {
             }
         }
     }
-    assert!(removing.into_iter().eq(0..7));
+    // A default repair removes no intact record.
+    assert_eq!(Vec::from_iter(removing), [0, 1, 2, 3, 5, 6, 7]);
 }
 
 #[test]

@@ -169,21 +169,7 @@ impl Loader<'_> {
         }
         let needs_sync = verified.is_synced || !keeps_all_data;
         let (writer, recovery) = segment.accept(verified, &aborted)?;
-        let is_after_crash = self.options.shutdown == Shutdown::Unclean;
-        match self.files {
-            LoadedFiles::Inherited => producers.take_snapshot(Durability::Later)?,
-            LoadedFiles::Durable => {
-                // The rebuild may have read an empty snapshot without syncing it, and `sync_inherited` syncs that one.
-                producers.sync_inherited()?;
-                // Losing an empty snapshot inside the active segment loses nothing. The next roll or shutdown syncs it, if it needs it.
-                if limit == Offset::MAX && is_after_crash && producers.producers().is_empty() {
-                    producers.take_snapshot(Durability::Later)?;
-                } else {
-                    producers.take_snapshot(Durability::Synced)?;
-                    self.synced_snapshot = producers.current_offset();
-                }
-            }
-        }
+        self.snapshot_recovered(&mut producers, limit)?;
         self.snapshots = Some(producers.into_snapshots());
         if let Some(progress) = progress {
             progress.segment_done();
@@ -194,6 +180,23 @@ impl Loader<'_> {
             truncated_bytes: recovery.truncated_bytes,
             needs_sync,
         })
+    }
+
+    /// Stores the producer state after a recovered segment, whose successor starts at `limit`.
+    fn snapshot_recovered(&mut self, producers: &mut ProducerLog, limit: Offset) -> Result<()> {
+        if self.files == LoadedFiles::Inherited {
+            return producers.take_snapshot(Durability::Later);
+        }
+        // The rebuild may have read an empty snapshot without syncing it, and `sync_inherited` syncs that one.
+        producers.sync_inherited()?;
+        // Losing an empty snapshot inside the active segment loses nothing. The next roll or shutdown syncs it, if it needs it.
+        let is_after_crash = self.options.shutdown == Shutdown::Unclean;
+        if limit == Offset::MAX && is_after_crash && producers.producers().is_empty() {
+            return producers.take_snapshot(Durability::Later);
+        }
+        producers.take_snapshot(Durability::Synced)?;
+        self.synced_snapshot = producers.current_offset();
+        Ok(())
     }
 
     /// Chooses where the scan starts: after the `synced` part if there is one, otherwise at the start of the segment.
