@@ -72,6 +72,12 @@ impl Checkpoints {
         })
     }
 
+    /// The offset below which the target has had synced records of a log.
+    pub(super) fn recovery_point(&self, partition: &TopicPartition) -> Option<Offset> {
+        let former = self.unchanged.get(partition).copied();
+        former.or_else(|| self.recovery_points.get(partition))
+    }
+
     /// Notes that a log is going to be installed.
     pub(super) fn expect(&mut self, partition: &TopicPartition) {
         self.upcoming.insert(partition.clone());

@@ -14,11 +14,11 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{Offsets, RECOVERY_POINT_FILE};
 use crate::format::crc::crc32c;
 use crate::format::incomplete::{self, Incomplete};
-use crate::format::meta_properties;
 use crate::format::names::{
     CLUSTER_METADATA_TOPIC, DirKind, SegmentFileKind, classify_dir, parse_topic_partition,
 };
 use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::format::{marker, meta_properties};
 use crate::inspect::view::{Base, Listing, LiveDir, View, holders, partitions};
 use crate::inspect::{Selection, inventory};
 use crate::io::{EntryKind, FileSystem, ManualClock, ReadOnlyFs, exists};
@@ -304,7 +304,12 @@ fn selected_logs(fs: &dyn FileSystem, selection: &Selection) -> Result<SortedSet
 
 /// Whether klog or a broker has ever used a directory.
 fn is_log_dir(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
-    let own = [RECOVERY_POINT_FILE, meta_properties::FILE, incomplete::FILE];
+    let own = [
+        RECOVERY_POINT_FILE,
+        meta_properties::FILE,
+        incomplete::FILE,
+        marker::FILE,
+    ];
     let mut entries = fs.list(dir)?.into_iter();
     let is_used = entries.any(|entry| {
         own.iter().any(|name| entry.name == *name) || classify_dir(&entry.name) != DirKind::Unknown

@@ -360,9 +360,39 @@ impl<'a> Stager<'a> {
         prefix: &Prefix,
         lost: &[LostSegment],
     ) -> Result<bool> {
-        if self.is_new {
-            return Ok(false);
+        let mut conflict = None;
+        if !self.is_new {
+            conflict = self.conflict(view, log, prefix, lost)?;
         }
+        // The records may be lost, but their offsets were given out.
+        let synced_end = self.target.checkpoints.recovery_point(self.partition);
+        if let Some(end) = synced_end.filter(|end| *end > prefix.end && self.replaces.is_none()) {
+            conflict.get_or_insert(format!("it had the offsets {}..{}, which are beyond the end of the source and would be used again", prefix.end, end + -1));
+        }
+        let home = self.target.dir_of(self.partition);
+        let to = home.display();
+        match (conflict, &prefix.corruption) {
+            (None, _) => Ok(false),
+            (Some(_), Some(corruption)) => Err(corruption.clone().context(format_args!(
+                "{to} is unchanged because the source is corrupt"
+            ))),
+            (Some(_), None) if self.may_overwrite => Ok(!self.is_new),
+            (Some(conflict), None) => Err(Error::invalid_argument(format!(
+                "{to} is unchanged because {conflict}; check the order of source and target. To restore from it, run \
+                 `klog copy {} NEW_DIR`. Otherwise copy to a new directory, or overwrite it with {OVERWRITE}",
+                self.target.path.display()
+            ))),
+        }
+    }
+
+    /// Describes why the existing copy does not continue in the source.
+    fn conflict(
+        &self,
+        view: &View<'_>,
+        log: &Log,
+        prefix: &Prefix,
+        lost: &[LostSegment],
+    ) -> Result<Option<String>> {
         let is_compacted = view.facts.first_dirty.is_some() || log.config().cleanup_policy.compact;
         let then = read_writer_history(&*self.held_fs, &self.dir)?;
         let now = read_writer_history(&*view.files, &view.dir)?;
@@ -394,19 +424,7 @@ impl<'a> Stager<'a> {
                     )
                 })
             });
-        let to = self.dir.display();
-        match (conflict, &prefix.corruption) {
-            (None, _) => Ok(false),
-            (Some(_), Some(corruption)) => Err(corruption.clone().context(format_args!(
-                "{to} is unchanged because the source is corrupt"
-            ))),
-            (Some(_), None) if self.may_overwrite => Ok(true),
-            (Some(conflict), None) => Err(Error::invalid_argument(format!(
-                "{to} is unchanged because {conflict}; check the order of source and target. To restore from it, run \
-                 `klog copy {} NEW_DIR`. Otherwise copy to a new directory, or overwrite it with {OVERWRITE}",
-                self.target.path.display()
-            ))),
-        }
+        Ok(conflict)
     }
 
     /// Describes the first records of the copy that do not continue in the source, which has `lost` these segments.

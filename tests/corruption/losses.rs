@@ -5,9 +5,11 @@ use std::fs;
 use klog::ErrorKind;
 use klog::format::names::marked_dir_name;
 use klog::format::uuid::Uuid;
+use klog::io::RealFs;
 use klog::log::WriteDurability;
 use klog::manager::{CreateOptions, Pass};
 use klog::types::{Offset, TopicPartition};
+use klog::unstable::{Evidence, lost_segments};
 
 use crate::support::engine::{Home, NOW, append, fill, log, offsets, rec, t0};
 
@@ -113,7 +115,27 @@ fn an_oldest_segment_that_is_put_back_is_read_again() {
     home.write("0.log", &oldest[..oldest.len() / 5]);
     assert_eq!(home.open().failed_logs().len(), 1);
     home.write("0.log", &oldest);
-    assert_eq!(offsets(&t0(&home.open()), 0).len(), 10);
+    let manager = home.open();
+    assert_eq!(offsets(&t0(&manager), 0).len(), 10);
+    assert_eq!(
+        lost_segments(&RealFs, &t0(&manager).dir(), Evidence::Manifest).unwrap(),
+        []
+    );
+}
+
+#[test]
+fn a_cut_segment_before_an_empty_one_is_a_loss() {
+    let home = Home::new()
+        .with_klog_defaults()
+        .set("cleanup.policy", "compact");
+    let manager = home.open();
+    for value in ["old", "new"] {
+        append(&t0(&manager), &[rec(NOW, "k", value)]);
+    }
+    t0(&manager).roll().unwrap();
+    manager.close().unwrap();
+    home.cut("0.log", home.read("0.log").len() / 2);
+    assert_eq!(home.open().failed_logs().len(), 1);
 }
 
 #[test]

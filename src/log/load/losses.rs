@@ -67,6 +67,7 @@ pub(super) fn check_segments(
         // The owner may be running, and may have changed the files since they were listed.
         manifest.lost = manifest_file::lost_segments(fs, dir, evidence)?;
     }
+    manifest.lost = without_returned(source, manifest.lost)?;
     if let Some((lost, damage)) = worst_loss(source, &manifest.lost)? {
         let text = format!("it has lost {lost}, which klog did not delete");
         if let Err(interrupt) = apply_verdict(source, damage, lost.offsets.start, &text) {
@@ -106,20 +107,33 @@ fn worst_loss<'a>(
     if may_lose_oldest && let Some(first) = first_with_records.or(segments.last()) {
         harmless_below = harmless_below.max(first.base_offset());
     }
-    for lost in unaccepted {
-        // Somebody has put an oldest segment back, after a load has stored its loss.
-        let returned = segments
+    Ok(Some(
+        match unaccepted.find(|lost| lost.offsets.end > harmless_below) {
+            Some(lost) => (lost, Damage::Missing),
+            None => (first_loss, Damage::MissingOldest),
+        },
+    ))
+}
+
+/// Returns the losses without those whose segment somebody has put back. In a compacted log they stay, because compaction may have removed
+/// the tombstones of the returned records.
+fn without_returned(source: Source<'_>, losses: Vec<LostSegment>) -> Result<Vec<LostSegment>> {
+    if source.options.config.cleanup_policy.compact || losses.iter().all(|lost| lost.is_accepted) {
+        return Ok(losses);
+    }
+    let segments = open_all(source.fs, source.dir)?;
+    let mut left = Vec::new();
+    for lost in losses {
+        match segments
             .iter()
-            .find(|segment| segment.base_offset() == lost.offsets.start);
-        let is_back = match returned {
-            Some(segment) if may_lose_oldest => segment.estimate_next_offset()? >= lost.offsets.end,
-            _ => false,
-        };
-        if lost.offsets.end > harmless_below && !is_back {
-            return Ok(Some((lost, Damage::Missing)));
+            .find(|segment| segment.base_offset() == lost.offsets.start)
+        {
+            Some(segment)
+                if !lost.is_accepted && segment.estimate_next_offset()? >= lost.offsets.end => {}
+            _ => left.push(lost),
         }
     }
-    Ok(Some((first_loss, Damage::MissingOldest)))
+    Ok(left)
 }
 
 /// Applies the verdict on records that are missing `from` an offset on, as `text` describes. Succeeds if loading may continue.

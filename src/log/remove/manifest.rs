@@ -154,10 +154,11 @@ impl Remover {
             self.manifest()
                 .next_check_ms
                 .store(now_ms.saturating_add(CHECK_INTERVAL_MS), SeqCst);
+            let unfinished = list.floor(flushed_end).map(|segment| segment.base_offset());
             let mut current = Manifest::default();
             for segment in flushed.iter().filter(|segment| segment.size_bytes() > 0) {
-                // A later segment has a flushed record, so this one is closed and flushed.
-                let is_final = Some(segment.base_offset()) < last;
+                // The next segment starts at or below the recovery point, so this one is closed and flushed.
+                let is_final = Some(segment.base_offset()) < unfinished;
                 let bytes = if is_final { segment.size_bytes() } else { 0 };
                 current.segments.insert(segment.base_offset(), bytes);
             }

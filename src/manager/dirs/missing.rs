@@ -41,7 +41,7 @@ impl PresentLogs {
             for entry in fs.list(dir)? {
                 match classify_dir(&entry.name) {
                     DirKind::Log(partition) | DirKind::Future(partition) => {
-                        _ = found.logs.insert(partition)
+                        found.logs.insert(partition);
                     }
                     DirKind::Delete | DirKind::Stray if may_list_deleted => {
                         found

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use super::LogDir;
 use crate::config::Purpose;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::meta_properties;
 use crate::format::names::{DirKind, classify_dir};
 use crate::format::siblings::{FILE, Member, Siblings, hash_of};
 use crate::format::uuid::Uuid;
+use crate::format::{marker, meta_properties};
 use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, absolute, exists, read_parsed, replace_file};
 use crate::manager::ManagerOptions;
 use crate::manager::context::Context;
@@ -75,11 +75,12 @@ pub fn check_mounted(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Result<()> {
     empty_mount_points(fs, &paths).pop().map_or(Ok(()), Err)
 }
 
-/// A directory with a log has been restored, and one with `meta.properties` has been formatted. Both replace a lost disk on purpose.
+/// A directory with a log or a clean-shutdown marker has been restored, and one with `meta.properties` has been formatted. Both replace a lost disk on purpose.
 fn has_no_data(fs: &dyn FileSystem, path: &Path) -> bool {
     match fs.list(path) {
         Ok(entries) => entries.iter().all(|entry| {
             entry.name != meta_properties::FILE
+                && entry.name != marker::FILE
                 && !matches!(classify_dir(&entry.name), DirKind::Log(_))
         }),
         Err(e) => e.is_not_found(),

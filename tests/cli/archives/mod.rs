@@ -345,6 +345,26 @@ fn every_command_that_fills_several_directories_makes_them_siblings() {
 }
 
 #[test]
+fn a_disk_without_logs_is_restored_too() {
+    let shell = shell();
+    shell.run("mkdir empty && klog recover data,empty && klog copy data,empty x,y");
+    shell.run("rm -r empty && mkdir empty && klog copy y empty && klog verify data,empty");
+}
+
+#[test]
+fn a_restore_that_would_use_offsets_again_needs_force() {
+    let shell = shell();
+    shell.run("klog copy data old && echo new | klog append --template=%V data orders-0 && rm -r data/orders-0");
+    fails(
+        &shell,
+        "klog copy old data orders-0",
+        1,
+        "the offsets 30..30",
+    );
+    shell.run("klog copy old data orders-0 --force && klog verify data orders-0");
+}
+
+#[test]
 fn a_segment_that_ends_early_is_reported() {
     for len in [0, 126] {
         let shell = shell();
