@@ -418,7 +418,7 @@ fn klog_recovers_random_damage_as_kafka_does() {
                 .extend(unlike(by_kafka, by_klog).map(|text| format!("{:?}\n{text}", victim.done)));
         }
         // Whatever it was, what klog makes of it Kafka loads, and finds the same in it.
-        command::recover(root.path());
+        recover_like_kafka(root.path());
         ensure_same_dump(root.path());
     }
     assert!(failed.is_empty(), "klog did not load\n{}", failed.concat());
@@ -428,6 +428,16 @@ fn klog_recovers_random_damage_as_kafka_does() {
         differ.concat()
     );
     assert!(compared > PARTITIONS * DIRECTORIES / 2, "only {compared}");
+}
+
+fn recover_like_kafka(dir: &Path) {
+    let run = command::klog([
+        "recover",
+        dir.to_str().unwrap(),
+        "--config",
+        "klog.defaults=kafka",
+    ]);
+    assert_eq!(run.code, 0, "{}", run.stderr);
 }
 
 /// Whatever is broken, closed in order or not: klog opens the log, has all that is intact, and leaves what Kafka loads.
@@ -473,14 +483,19 @@ fn any_damage_is_opened_with_what_is_intact_and_left_so_that_kafka_takes_it() {
             v.log_start
         });
         let victim = &victims[0];
-        let run = command::klog(["dump", root.path().to_str().unwrap()]);
+        let run = command::klog([
+            "dump",
+            root.path().to_str().unwrap(),
+            "--config",
+            "klog.defaults=kafka",
+        ]);
         assert_eq!(run.code, 0, "{:?}: {}", victim.done, run.stderr);
         let text = Text::parse(&run.stdout);
         let klog = text.log("victim-0");
         assert!(!klog.is_error(), "{:?}: {}", victim.done, run.stderr);
         victim.ensure_nothing_intact_is_missing(klog);
 
-        command::recover(root.path());
+        recover_like_kafka(root.path());
         let again = Text::parse(&dump_like_kafka(root.path()).stdout);
         let kafka = referee().call(&["dump", root.path().to_str().unwrap()]);
         match kafka {
