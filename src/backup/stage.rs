@@ -26,7 +26,8 @@ use crate::io::{
 use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 use crate::log::{
     DirHealth, Finding, FindingKind, HighWatermark, LoadOptions, Log, LogPlace, PropertiesFile,
-    Shutdown, check_link, group_files, open_all, read_writer_history, settle_swaps,
+    Shutdown, check_link, group_files, manifest_file, open_all, proven_end, read_writer_history,
+    settle_swaps,
 };
 use crate::manager::{check_topic_case, stored_log_id};
 use crate::segment::{Segment, path_of};
@@ -121,6 +122,8 @@ struct Stager<'a> {
     is_new: bool,
     replaces: Option<Replaced>,
     may_overwrite: bool,
+    /// The result of [`synced_end`].
+    synced_end: Offset,
     source: u32,
     /// The target as a load would find it.
     held_fs: Arc<dyn FileSystem>,
@@ -171,7 +174,15 @@ impl Run<'_> {
     ) -> Result<Option<Staged>> {
         let (target, source) = (&self.targets[to], self.sources.dirs[from].hash);
         let root = &self.sources.selection.dirs[from];
-        let stager = Stager::new(target, partition, replaces, self.options.overwrite, source);
+        let synced_end = synced_end(&self.targets, partition)?;
+        let stager = Stager::new(
+            target,
+            partition,
+            replaces,
+            self.options.overwrite,
+            synced_end,
+            source,
+        );
         let staged = stager.and_then(|mut stager| {
             self.sources.read(from, partition, |view, loaded| {
                 let staged =
@@ -200,12 +211,33 @@ impl Run<'_> {
     }
 }
 
+/// The offset below which any of the `targets` is known to have had synced records of a log.
+fn synced_end(targets: &[Target], partition: &TopicPartition) -> Result<Offset> {
+    let mut end = Offset::ZERO;
+    for target in targets {
+        end = end.max(
+            target
+                .checkpoints
+                .recovery_point(partition)
+                .unwrap_or_default(),
+        );
+        if target.holds(partition) {
+            end = proven_end(
+                &manifest_file::read(&*target.fs, &target.dir_of(partition))?,
+                end,
+            );
+        }
+    }
+    Ok(end)
+}
+
 impl<'a> Stager<'a> {
     fn new(
         target: &'a Target,
         partition: &'a TopicPartition,
         replaces: Option<Replaced>,
         may_overwrite: bool,
+        synced_end: Offset,
         source: u32,
     ) -> Result<Self> {
         check_topic_case(&*target.fs, &target.path, &partition.topic)?;
@@ -234,6 +266,7 @@ impl<'a> Stager<'a> {
             is_new,
             replaces,
             may_overwrite,
+            synced_end,
             source,
             held_fs,
             held,
@@ -365,9 +398,12 @@ impl<'a> Stager<'a> {
             conflict = self.conflict(view, log, prefix, lost)?;
         }
         // The records may be lost, but their offsets were given out.
-        let synced_end = self.target.checkpoints.recovery_point(self.partition);
-        if let Some(end) = synced_end.filter(|end| *end > prefix.end && self.replaces.is_none()) {
-            conflict.get_or_insert(format!("it had the offsets {}..{}, which are beyond the end of the source and would be used again", prefix.end, end + -1));
+        let source_end = lost_tail(view, log)?.map_or(prefix.end, |lost| lost.end);
+        if self.synced_end > source_end && self.replaces.is_none() {
+            let last = self.synced_end + -1;
+            conflict.get_or_insert(format!(
+                "it had the offsets {source_end}..{last}, which are beyond the end of the source and would be used again"
+            ));
         }
         let home = self.target.dir_of(self.partition);
         let to = home.display();

@@ -105,7 +105,7 @@ pub(crate) use redo::{complete_writes, read_if_idle, with_writes_completed};
 pub use remove::{Deleted, Expired, RetentionInput, SegmentAge, Shape, expired_segments};
 pub(crate) use replay::TxnReplay;
 pub use report::{Finding, FindingKind, LoadNotes, escape};
-pub(crate) use salvage::{Salvage, is_filler};
+pub(crate) use salvage::{Salvage, is_filler, proven_end};
 pub use segments::SegmentList;
 pub(crate) use segments::with_limits;
 pub use validation::Origin;

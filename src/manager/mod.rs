@@ -82,7 +82,7 @@ pub use dirs::MissingDir;
 pub(crate) use dirs::{
     ForeignCheckpoint, History, PresentLogs, accept_missing_logs, check_restored, check_topic_case,
     count_files, empty_mount_points, has_moved, introduce_siblings, missing_logs, read_incomplete,
-    read_stored_limit, remove_tree,
+    read_stored_limit, recreate_lost_log, remove_tree,
 };
 #[doc(hidden)]
 pub use dirs::{check_mounted, lost_logs};

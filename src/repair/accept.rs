@@ -11,11 +11,11 @@ use crate::format::names::{DirKind, classify_dir};
 use crate::format::{epoch_checkpoint, marker};
 use crate::inspect::verify::{Severity, Verdict};
 use crate::inspect::{Selection, read_offsets};
-use crate::io::{FileSystem, OverlayFs, create_dir_all, remove_file_if_exists, replace_file};
+use crate::io::{FileSystem, OverlayFs, remove_file_if_exists, replace_file};
 use crate::log::manifest_file::{Evidence, accept_losses, lost_segments};
 use crate::log::verdict::Policy;
 use crate::log::{Salvage, Shutdown, open_all, truncate_at_loss};
-use crate::manager::{BrokerView, StoredTopics, accept_missing_logs, lost_logs};
+use crate::manager::{BrokerView, StoredTopics, accept_missing_logs, lost_logs, recreate_lost_log};
 use crate::sorted::SortedSet;
 use crate::types::{Offset, TopicPartition};
 
@@ -32,11 +32,10 @@ pub(super) fn prepare(
     let mut points = read_offsets(&**fs, &dir.join(RECOVERY_POINT_FILE))?;
     let mut topics = StoredTopics::new(BrokerView::read(&**fs, &selection.dirs, &config.broker));
     let mut damaged = damaged_logs(&**fs, dir, verdict)?;
-    // A lost log comes back empty, so that it keeps its log end offset.
     if method == Method::Salvage || method == Method::ByLog && !config.broker.follows_kafka {
         for partition in lost_logs(&**fs, &selection.dirs, dir)? {
             if is_selected(&partition) && points.get(&partition) > Some(&Offset::ZERO) {
-                create_dir_all(&**fs, &dir.join(partition.to_string()))?;
+                recreate_lost_log(&**fs, dir, &partition)?;
                 damaged.insert(partition);
             }
         }

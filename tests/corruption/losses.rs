@@ -46,6 +46,25 @@ fn a_failed_offsets_log_fails_only_the_calls_that_need_it() {
 }
 
 #[test]
+fn an_offsets_log_whose_loss_is_accepted_gets_its_configuration_again() {
+    let home = Home::new()
+        .with_klog_defaults()
+        .set_broker("klog.on.corruption", "salvage");
+    for _ in 0..2 {
+        let manager = home.open();
+        fill(&t0(&manager), 1);
+        manager
+            .commit_offset(&t0(&manager), "mail", Offset(1), WriteDurability::Synced)
+            .unwrap();
+        manager.close().unwrap();
+        let dir = home.dir.join("__consumer_offsets-0");
+        let stored = fs::read_to_string(dir.join("klog.properties")).unwrap();
+        assert!(stored.contains("cleanup.policy=compact"), "{stored}");
+        fs::remove_dir_all(dir).unwrap();
+    }
+}
+
+#[test]
 fn a_lost_log_is_not_created_again() {
     let home = Home::new().with_klog_defaults();
     let manager = home.open();

@@ -59,6 +59,10 @@ fn damage(home: &Home, kind: &str) {
             home.flip("20.log", position(home, "20.log", 3) - 2);
             crash(home, 30);
         }
+        "flipped, no index" => {
+            home.flip("10.log", position(home, "10.log", 3) - 2);
+            home.remove("10.index");
+        }
         "tail cut in batch" => home.cut("20.log", position(home, "20.log", 5) + 30),
         "tail cut" => home.cut("20.log", position(home, "20.log", 5)),
         "middle cut" => home.cut("10.log", position(home, "10.log", 5)),
@@ -115,6 +119,7 @@ damage            | default | fail    | salvage | replica | truncate| kafka   | 
 torn write        | 29/29   | 29/29   | 29/29   | 29/29   | 29/29   | 29/29   | 29/29
 unsynced hole     | 26/26   | fails   | 28/30   | 26/26   | 26/26   | 26/26   | 26/26!
 flipped bit       | fails   | fails   | 29/30   | 22/22   | 22/22   | 22/22   | 22/22!
+flipped, no index | fails   | fails   | 29/30   | 12/12   | 22/30   | 22/30   | 29/30!
 tail cut in batch | fails   | fails   | 25/30   | 25/25   | 25/25   | 25/25   | 25/25!
 tail cut          | fails   | fails   | 25/30   | 25/25   | 25/25   | 25/25   | fails
 middle cut        | fails   | fails   | 25/30   | 15/15   | 25/30   | 25/30   | fails

@@ -34,10 +34,11 @@ pub(super) struct Truncation {
 
 impl Loader<'_> {
     /// Decides whether recovery may truncate `segment` at the invalid range `lost`, and saves the bytes in the quarantine if
-    /// needed. An error leaves the log unchanged.
+    /// needed. `limit` is the base offset of the next segment, or `Offset::MAX`. An error leaves the log unchanged.
     pub(super) fn allow_truncation(
         &mut self,
         segment: &Segment,
+        limit: Offset,
         lost: &Corruption,
     ) -> Attempt<Truncation> {
         let path = segment.path(SegmentFileKind::Log);
@@ -66,6 +67,7 @@ impl Loader<'_> {
         let damage = Damage::of_range(is_synced, has_intact, lost.may_be_torn(&**segment.file())?);
         let is_corruption = damage != Damage::TornWrite;
         let policy = self.source.policy();
+        let has_later_segment = lost.offsets.start < limit && limit < Offset::MAX;
         match policy.verdict(damage) {
             // This log is *spared*: the running command works on other logs, and must not change this one.
             _ if is_corruption && self.rules.is_spared => {
@@ -78,6 +80,13 @@ impl Loader<'_> {
             Verdict::Fail => return Err(lost.error(&path).advising(CURES).into()),
             Verdict::Salvage => {
                 let restart = Restart::Salvage { is_flushed };
+                return Err(Interrupt::Restart(restart, lost.error(&path)));
+            }
+            // A replica ends here, even if this segment is recovered only for its missing index.
+            Verdict::Truncate
+                if policy == Policy::Refetch && is_corruption && has_later_segment =>
+            {
+                let restart = Restart::Refetch(lost.offsets.start);
                 return Err(Interrupt::Restart(restart, lost.error(&path)));
             }
             Verdict::Truncate | Verdict::Warn => {}

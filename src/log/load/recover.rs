@@ -139,7 +139,7 @@ impl Loader<'_> {
         };
         producers.date_replayed(&segment, known_below, range)?;
         let truncation = match &verified.corruption {
-            Some(lost) => Some(self.allow_truncation(&segment, lost)?),
+            Some(lost) => Some(self.allow_truncation(&segment, limit, lost)?),
             None => None,
         };
         // Delete the outdated snapshots. If the log continues after this segment, delete only those up to `limit`. The later segments keep

@@ -13,7 +13,7 @@ use crate::segment::path_of;
 use crate::types::Offset;
 
 /// Returns the offset up to which the log is known to have had synced records. `stored` is its manifest as it is on the disk.
-pub(super) fn proven_end(stored: &Manifest, recovery_point: Offset) -> Offset {
+pub(crate) fn proven_end(stored: &Manifest, recovery_point: Offset) -> Offset {
     // A segment is listed only once it has a synced record.
     let listed = stored.segments.keys().map(|base| base.next());
     // An interrupted salvage has stored its end in this way.

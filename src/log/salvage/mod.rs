@@ -17,6 +17,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub(super) use markers::{LostMarkers, end_marker, proven_markers};
+pub(crate) use missing::proven_end;
 pub(crate) use splice::Rewrite;
 
 use super::Shutdown;

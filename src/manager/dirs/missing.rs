@@ -12,9 +12,12 @@ use crate::format::checkpoint::{self, Offsets, RECOVERY_POINT_FILE};
 use crate::format::names::{
     CLUSTER_METADATA_TOPIC, DirKind, classify_dir, marked_dir_name, parse_topic_partition,
 };
+use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::format::{incomplete, marker, meta_properties, store_file};
-use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed, replace_file};
+use crate::io::{
+    FileSystem, SMALL_FILE_BYTES_MAX, create_dir_all, exists, read_parsed, replace_file,
+};
 use crate::sorted::SortedSet;
 use crate::types::{Offset, TopicPartition};
 
@@ -141,6 +144,19 @@ fn missing_entries(
         missing.retain(|partition, _| again.contains_key(partition));
     }
     Ok(missing)
+}
+
+/// Gives a lost log an empty directory, in which loading keeps its log end offset. Nobody reads the offsets of the offsets topic, so that
+/// is left to the next commit, which creates it with its configuration.
+pub(crate) fn recreate_lost_log(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    partition: &TopicPartition,
+) -> Result<()> {
+    if *partition.topic == *OFFSETS_TOPIC {
+        return Ok(());
+    }
+    create_dir_all(fs, &dir.join(partition.to_string()))
 }
 
 /// Accepts the loss of the logs that `is_selected`: removes them from `klog.incomplete`, and from the recovery `points`, which the caller

@@ -48,7 +48,7 @@ pub(super) use deletions::{BORROWED_MAX, Deletions, delete_path, remove_oldest};
 pub(crate) use foreign_checkpoint::ForeignCheckpoint;
 pub(crate) use limit::read_stored_limit;
 pub use missing::lost_logs;
-pub(crate) use missing::{PresentLogs, accept_missing_logs, missing_logs};
+pub(crate) use missing::{PresentLogs, accept_missing_logs, missing_logs, recreate_lost_log};
 pub(super) use move_intent::MoveIntent;
 pub(crate) use move_intent::has_moved;
 pub(crate) use offline::History;

@@ -5,10 +5,9 @@ use std::path::PathBuf;
 use super::planning::Plan;
 use crate::config::OnCorruption;
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::create_dir_all;
 use crate::log::verdict::{CURES, Damage, Policy, Verdict};
 use crate::log::{CorruptionRules, Custody, FindingKind};
-use crate::manager::dirs::{LogDir, accept_missing_logs, lost_logs};
+use crate::manager::dirs::{LogDir, accept_missing_logs, lost_logs, recreate_lost_log};
 use crate::manager::report::Report;
 use crate::manager::{Access, FailedLog, HighWatermarks, Role};
 use crate::types::Offset;
@@ -99,7 +98,7 @@ impl Plan<'_> {
                 continue;
             }
             if verdict == Verdict::Salvage && options.access == Access::Own {
-                create_dir_all(fs, &path)?;
+                recreate_lost_log(fs, dir.path(), &partition)?;
                 let mut unchanged = dir.checkpoints().recovery_points().clone();
                 accept_missing_logs(fs, dir.path(), &mut unchanged, &|log| *log == partition)?;
             }

@@ -365,6 +365,28 @@ fn a_restore_that_would_use_offsets_again_needs_force() {
 }
 
 #[test]
+fn the_proof_against_a_restore_may_be_in_a_sibling_or_a_manifest() {
+    let shell = shell();
+    shell.run("klog copy data old && echo new | klog append --template=%V data orders-0 && cp -r data second");
+    shell.run("rm -r second/orders-0 && mkdir first");
+    fails(
+        &shell,
+        "klog copy old first,second orders-0",
+        1,
+        "the offsets 30..30",
+    );
+    shell.run("truncate -s $(stat -c %s old/orders-0/00000000000000000024.log) data/orders-0/00000000000000000024.log");
+    shell.run("rm -f data/orders-0/00000000000000000030.*");
+    shell.run("klog copy data damaged # exits with 1");
+    fails(
+        &shell,
+        "klog copy old damaged orders-0",
+        1,
+        "the offsets 30..30",
+    );
+}
+
+#[test]
 fn a_segment_that_ends_early_is_reported() {
     for len in [0, 126] {
         let shell = shell();
