@@ -118,6 +118,18 @@ fn a_deletion_that_a_crash_interrupts_is_no_loss() {
 }
 
 #[test]
+fn a_checkpoint_entry_that_names_no_topic_is_no_loss() {
+    let home = Home::new().with_klog_defaults();
+    home.open().close().unwrap();
+    fs::write(
+        home.dir.join("recovery-point-offset-checkpoint"),
+        "0\n1\na/b 0 5\n",
+    )
+    .unwrap();
+    assert_eq!(home.open().failed_logs().len(), 0);
+}
+
+#[test]
 fn an_oldest_segment_that_is_put_back_is_read_again() {
     let home = Home::new().with_klog_defaults();
     let manager = home.open();

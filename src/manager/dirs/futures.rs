@@ -214,7 +214,9 @@ impl Dirs {
             synced => synced,
         };
         // It has no readers and may be what fills the disk, so it is removed at once.
-        if synced.and_then(|()| remove_tree(fs, &removed)).is_err() {
+        // Its recovery point goes first, or that would prove a loss once the log itself is deleted.
+        let forgotten = synced.and_then(|()| Self::forget_recovery_point(dir, partition));
+        if forgotten.and_then(|()| remove_tree(fs, &removed)).is_err() {
             self.deletions().schedule(dir, removed, Weak::new());
         }
         Ok(())

@@ -10,7 +10,8 @@ use super::read_incomplete;
 use crate::error::Result;
 use crate::format::checkpoint::{self, Offsets, RECOVERY_POINT_FILE};
 use crate::format::names::{
-    CLUSTER_METADATA_TOPIC, DirKind, classify_dir, marked_dir_name, parse_topic_partition,
+    CLUSTER_METADATA_TOPIC, DirKind, check_topic, classify_dir, marked_dir_name,
+    parse_topic_partition,
 };
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
@@ -123,6 +124,10 @@ fn missing_entries(
         let own = PresentLogs::list(fs, &[dir.to_owned()], dir)?;
         let mut missing = Offsets::default();
         for (partition, point) in listed {
+            // A corrupt entry can have any name, even a path.
+            if check_topic(&partition.topic).is_err() {
+                continue;
+            }
             // The file system of a command does not list the logs that it has not selected.
             if (includes_unsynced || point > Offset::ZERO)
                 && !own.contains(&partition)

@@ -569,8 +569,12 @@ impl World {
 
     pub(super) fn consume(&mut self, log: usize, group: usize, most: usize, sync: bool) -> Checked {
         let (handle, name) = (self.log(log)?, GROUPS[group]);
+        // A resume commits that it has reported a missed tombstone, and the group's consumer refuses every other commit.
+        let is_claimed = self.consumers.has_claimed(log, group);
         let is_expected = |world: &Self, e: &Error| {
-            world.explains_corruption(Some(log), e) || world.explains_missed_tombstone(e)
+            world.explains_corruption(Some(log), e)
+                || world.explains_missed_tombstone(e)
+                || is_claimed && e.kind() == ErrorKind::Busy
         };
         let read = |manager: &Manager| {
             let resume = |reset| resume(manager, &handle, group, reset);

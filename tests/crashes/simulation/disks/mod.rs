@@ -36,6 +36,14 @@ enum Reached {
     ReturnedBesideAnother,
 }
 
+/// In this run a log is deleted during its move, and the target dies before its next checkpoint.
+#[test]
+fn the_copy_of_a_deleted_log_is_no_loss() {
+    let mut world = World::new(1_799_150_440);
+    (0..STEPS).try_for_each(|_| world.step()).unwrap();
+    world.finish().unwrap();
+}
+
 #[test]
 fn every_rule_holds_while_three_directories_fail_and_return() {
     let seeds = Seeds::from_env(SEEDS);
