@@ -105,6 +105,20 @@ impl MoveIntent {
         Ok(found)
     }
 
+    /// Makes the removal of the notes in a directory durable. An owner may have died before it synced one, and a note that power loss
+    /// brought back would apply to a later log of that name.
+    pub(crate) fn sync_cleared(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+        for entry in fs.list(dir)? {
+            let note = dir.join(&entry.name);
+            let is_marked =
+                entry.kind == EntryKind::Dir && classify_dir(&entry.name) == DirKind::Delete;
+            if is_marked && fs.list(&note).is_ok_and(|files| files.is_empty()) {
+                fs.sync_dir(&note)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Half a note is none: it was not durable when the crash came, and the copy had not taken its place yet.
     fn parse(dir: &Path, note: PathBuf, content: &[u8]) -> Option<Self> {
         let content = content.strip_suffix(b"\n")?;

@@ -53,7 +53,12 @@ impl Plan<'_> {
         // All intents are read before any is cleared, because each decision depends on the others.
         let mut intents = Vec::new();
         for (index, dir) in dirs.iter().enumerate().filter(|(_, dir)| dir.is_online()) {
-            match MoveIntent::find_all(&*self.options.fs, dir.path()) {
+            let fs = &*self.options.fs;
+            let mut synced = Ok(());
+            if self.options.access == Access::Own && dirs.len() > 1 {
+                synced = MoveIntent::sync_cleared(fs, dir.path());
+            }
+            match synced.and_then(|()| MoveIntent::find_all(fs, dir.path())) {
                 Ok(found) => intents.extend(found.into_iter().map(|intent| (index, intent))),
                 Err(e) => fail(index, e, jobs, report),
             }

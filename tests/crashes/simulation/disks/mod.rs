@@ -36,12 +36,22 @@ enum Reached {
     ReturnedBesideAnother,
 }
 
+fn replay(seed: u64) {
+    let mut world = World::new(seed);
+    (0..STEPS).try_for_each(|_| world.step()).unwrap();
+    world.finish().unwrap();
+}
+
 /// In this run a log is deleted during its move, and the target dies before its next checkpoint.
 #[test]
 fn the_copy_of_a_deleted_log_is_no_loss() {
-    let mut world = World::new(1_799_150_440);
-    (0..STEPS).try_for_each(|_| world.step()).unwrap();
-    world.finish().unwrap();
+    replay(1_799_150_440);
+}
+
+/// In this run the removal of a move's note is not synced, and the log is deleted and created again before a power cut.
+#[test]
+fn a_cleared_note_does_not_apply_to_a_later_log() {
+    replay(1_799_151_287);
 }
 
 #[test]
