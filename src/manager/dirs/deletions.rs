@@ -83,11 +83,6 @@ impl Deletions {
         let _ = self.remove_if(context, |deletion| deletion.is_inherited);
     }
 
-    /// Removes a scheduled directory before its delay has passed. The periodic task retries a failure.
-    pub(super) fn remove_now(&self, context: &Context, path: &Path) {
-        let _ = self.remove_if(context, |deletion| deletion.path == path);
-    }
-
     /// Removes the directories whose delay has passed at `now`. Returns when the next one is due, in monotonic time.
     pub(crate) fn remove_due(
         &self,

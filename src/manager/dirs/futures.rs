@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-use super::{Dirs, Limit, LogDir, delete_path};
+use super::{Dirs, Limit, LogDir, delete_path, remove_tree};
 use crate::error::{ErrorKind, Result};
 use crate::format::names::marked_dir_name;
 use crate::format::uuid::Uuid;
@@ -213,10 +213,9 @@ impl Dirs {
             Err(e) if e.kind() != ErrorKind::NoFiles => return Err(dir.record_error(e)),
             synced => synced,
         };
-        self.deletions().schedule(dir, removed.clone(), Weak::new());
-        // It has no readers and may be what fills the disk, so its files are removed at once.
-        if synced.is_ok() {
-            self.deletions().remove_now(&dir.context, &removed);
+        // It has no readers and may be what fills the disk, so it is removed at once.
+        if synced.and_then(|()| remove_tree(fs, &removed)).is_err() {
+            self.deletions().schedule(dir, removed, Weak::new());
         }
         Ok(())
     }

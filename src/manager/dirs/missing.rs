@@ -30,7 +30,7 @@ const REPORTED_MAX: usize = 1000;
 pub(crate) struct PresentLogs {
     /// The current and future logs of any directory.
     logs: SortedSet<TopicPartition>,
-    /// The names of the deleted and stray logs of this directory, up to their ids.
+    /// The names of the deleted and stray logs, up to their ids.
     marked: SortedSet<String>,
 }
 
@@ -38,10 +38,10 @@ impl PresentLogs {
     /// Lists `dirs`, for the checkpoints of `own`, which is one of them.
     pub(crate) fn list(fs: &dyn FileSystem, dirs: &[PathBuf], own: &Path) -> Result<Self> {
         let mut found = Self::default();
+        // After a clean shutdown of klog the checkpoints list no deleted log, so an entry is that of a later log with the same name.
+        // Otherwise it may be that of a move's copy, whose log was deleted in another directory.
+        let may_list_deleted = !exists(fs, &own.join(marker::FILE))? || is_brokers(fs, own)?;
         for dir in dirs {
-            // After a clean shutdown of klog the checkpoints list no deleted log, so an entry is that of a later log with the same name.
-            let may_list_deleted =
-                dir == own && (!exists(fs, &dir.join(marker::FILE))? || is_brokers(fs, dir)?);
             for entry in fs.list(dir)? {
                 match classify_dir(&entry.name) {
                     DirKind::Log(partition) | DirKind::Future(partition) => {
