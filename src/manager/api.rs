@@ -678,15 +678,14 @@ impl Manager {
     ) -> Result<Cursor> {
         let mut cursor = self.claim_group(log, group, reset, options)?;
         let removed = cursor.watch_tombstones(group)?;
-        if let Some(removed) = removed
-            && let Some(error) = log.missed_tombstones(removed, cursor.position())
-            && let Some(committed_at) = self.groups.commit_time(log, group)?
-            && committed_at <= removed.time
+        let position = cursor.position();
+        if let Some(error) = self
+            .groups
+            .missed_tombstones(log, group, removed, position)?
         {
-            let error = error.context(format_args!("group {group}"));
             if self.groups.can_commit() {
                 // A commit after the removal records that the group knows of it.
-                self.commit_offset(log, group, cursor.position(), WriteDurability::PageCache)?;
+                self.commit_offset(log, group, position, WriteDurability::PageCache)?;
                 return Err(error);
             }
             // Without a commit, every resume would fail. So this one succeeds, and its cursor fails once.
@@ -719,6 +718,7 @@ impl Manager {
     ) -> Result<()> {
         let create =
             |partition: &_, overrides: &_| self.get_or_create_internal(partition, None, overrides);
+        self.groups.recall_tombstones(log, group);
         let store = || {
             if let Some(offsets) = self.groups.commit(log, group, offset, durability, create)? {
                 self.compaction.compact_now(&offsets);

@@ -313,7 +313,7 @@ impl Manager {
         let retention = Arc::new(Retention::new(&lower, &groups));
         let lifecycle = Lifecycle::new(&lower, &topics, &groups, &options);
         lifecycle.admit_loaded(&mut report)?;
-        let compaction = Arc::new(Compaction::new(&lower, &topics, &retention));
+        let compaction = Arc::new(Compaction::new(&lower, &topics, &groups, &retention));
         Ok(Self {
             reclaim: Reclaim::new(&lower, &topics, &compaction, Queues::new(&lower, &groups)),
             compaction,

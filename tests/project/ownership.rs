@@ -80,7 +80,7 @@ const OWNERS: [Owner; 3] = [
             (
                 "compaction",
                 "Compaction",
-                "context registry dirs cleaning obstacles limit_warnings on_roll topics retention",
+                "context registry dirs cleaning obstacles limit_warnings on_roll topics groups retention",
             ),
             ("needed", "", "groups"),
             (

@@ -6,7 +6,8 @@
 //! - at the next call of its open cursor;
 //! - or when it resumes, if its commit is not later than that time.
 //!
-//! So a commit's time says whether the group knew of the removal: a commit that follows it gets a later time only if the group did.
+//! So a commit's time says whether the group knew of the removal. The stored time is not before any earlier commit, whatever the clock has
+//! done. A commit that follows the removal gets a later time only if the group knew of it.
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::log_properties::{self, RemovedTombstones};
@@ -23,7 +24,7 @@ pub(super) struct Removals(Mutex<Known>);
 #[derive(Debug, Default)]
 struct Known {
     latest: Option<RemovedTombstones>,
-    /// For each group that has resumed, the latest removal that its cursor has checked.
+    /// For each group that has resumed or committed, the latest removal that it knows of.
     checked: SortedMap<String, Option<RemovedTombstones>>,
 }
 
@@ -61,6 +62,13 @@ impl Log {
     pub(crate) fn note_checked_tombstones(&self, group: &str, removed: Option<RemovedTombstones>) {
         let mut removals = self.removals().0.lock();
         removals.checked.insert(group.to_owned(), removed);
+    }
+
+    /// Whether this process has yet to learn which removal `group` knows of.
+    pub(crate) fn has_unchecked_tombstones(&self, group: &str) -> bool {
+        self.config().cleanup_policy.compact
+            && self.reports_removed_tombstones()
+            && !self.removals().0.lock().checked.contains_key(group)
     }
 
     /// The time for a commit of `position` by `group`.

@@ -45,7 +45,8 @@ impl Cursor {
     }
 
     /// Fails if tombstones at or after `position` were removed since the last check. It does so even if the buffer still has them,
-    /// because the cursor may be closed before it returns them.
+    /// because the cursor may be closed before it returns them. At offset 0 it only drops what it has read ahead, which may be a value
+    /// whose tombstone is gone.
     pub(super) fn check_tombstones(&mut self, position: Offset) -> Result<()> {
         let changes = self.changes();
         let Some(watch) = &mut self.tombstones else {
@@ -66,6 +67,9 @@ impl Cursor {
         };
         self.log
             .note_checked_tombstones(&watch.group, Some(removed));
+        if position == Offset::ZERO {
+            self.seek(position);
+        }
         self.log
             .missed_tombstones(removed, position)
             .map_or(Ok(()), Err)
@@ -74,16 +78,26 @@ impl Cursor {
     /// As [`Self::fill`], but fails without advancing if a removal has overlapped the read.
     #[inline]
     pub(super) fn fill_and_check(&mut self, max_records: usize) -> Result<bool> {
-        let from = self.next;
-        let is_filled = self.fill(max_records)?;
-        if self.tombstones.is_some()
-            && let Err(error) = self.check_tombstones(from)
-        {
-            // The next call reads the same batches again.
-            self.batch_at = self.filled;
-            self.next = from;
-            return Err(error);
+        if self.tombstones.is_none() {
+            return self.fill(max_records);
         }
-        Ok(is_filled)
+        self.fill_until_checked(max_records)
+    }
+
+    fn fill_until_checked(&mut self, max_records: usize) -> Result<bool> {
+        loop {
+            let from = self.next;
+            let is_filled = self.fill(max_records)?;
+            if let Err(error) = self.check_tombstones(from) {
+                // The next call reads the same batches again.
+                self.batch_at = self.filled;
+                self.next = from;
+                return Err(error);
+            }
+            // Otherwise the check has dropped the buffer.
+            if !is_filled || self.filled > 0 {
+                return Ok(is_filled);
+            }
+        }
     }
 }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use super::cleaning::{Availability, Cleaning, Work};
 use super::context::Context;
 use super::dirs::Dirs;
+use super::groups::Groups;
 use super::limit_warnings::LimitWarnings;
 use super::on_roll::OnRoll;
 use super::registry::{Registry, contains};
@@ -120,6 +121,7 @@ pub(super) struct Compaction {
     limit_warnings: Arc<LimitWarnings>,
     on_roll: Arc<OnRoll>,
     topics: Arc<Topics>,
+    groups: Arc<Groups>,
     retention: Arc<Retention>,
 }
 
@@ -127,6 +129,7 @@ impl Compaction {
     pub(super) fn new(
         lower: &LowerParts,
         topics: &Arc<Topics>,
+        groups: &Arc<Groups>,
         retention: &Arc<Retention>,
     ) -> Self {
         let now = lower.context.clock().monotonic();
@@ -144,6 +147,7 @@ impl Compaction {
             limit_warnings: Arc::clone(&lower.limit_warnings),
             on_roll: Arc::clone(&lower.on_roll),
             topics: Arc::clone(topics),
+            groups: Arc::clone(groups),
             retention: Arc::clone(retention),
         }
     }
@@ -338,6 +342,14 @@ impl Compaction {
         Ok(())
     }
 
+    fn note_removed_tombstones(&self, log: &Log, last_offset: Offset) -> Result<()> {
+        if !log.reports_removed_tombstones() {
+            return Ok(());
+        }
+        let time = self.groups.removal_time(log);
+        self.topics.note_removed_tombstones(log, last_offset, time)
+    }
+
     fn run_pass(
         &self,
         log: &Arc<Log>,
@@ -382,7 +394,7 @@ impl Compaction {
         };
         let stopwatch = Stopwatch::start();
         let cleanable = examined.cleanable;
-        let before_removal = |offset| self.topics.note_removed_tombstones(log, offset);
+        let before_removal = |offset| self.note_removed_tombstones(log, offset);
         let outcome =
             pass::clean_and_release(log, examined, &pass_options, surroundings, &before_removal);
         if let Ok(cleaned) = &outcome

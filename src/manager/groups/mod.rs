@@ -20,6 +20,7 @@ mod outage;
 mod position;
 mod shard;
 mod store;
+mod tombstones;
 
 use std::ops::DerefMut;
 use std::sync::{Arc, OnceLock};
@@ -137,11 +138,6 @@ impl Groups {
             self.check_offsets_found(&state)?;
         }
         state.logged_position(log, group)
-    }
-
-    /// When the group's position was committed, if it has one.
-    pub(super) fn commit_time(&self, log: &Log, group: &str) -> Result<Option<TimestampMs>> {
-        self.store.lock().commit_time(log, group)
     }
 
     /// Whether this manager owns the directories, or is a consumer.

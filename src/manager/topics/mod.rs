@@ -25,7 +25,7 @@ use crate::format::uuid::Uuid;
 use crate::io::sync::Mutex;
 use crate::log::{Event, EventKind, FindingKind, Log};
 use crate::sorted::SortedSet;
-use crate::types::{Offset, TopicPartition};
+use crate::types::{Offset, TimestampMs, TopicPartition};
 
 pub(super) use broker::BrokerOffsets;
 pub use broker::BrokerTopic;
@@ -164,12 +164,14 @@ impl Topics {
     }
 
     /// Durably records that compaction is about to remove tombstones up to `last_offset`. `log/api/tombstones.rs` has the rule.
-    pub(super) fn note_removed_tombstones(&self, log: &Log, last_offset: Offset) -> Result<()> {
-        if !log.reports_removed_tombstones() {
-            return Ok(());
-        }
+    pub(super) fn note_removed_tombstones(
+        &self,
+        log: &Log,
+        last_offset: Offset,
+        time: TimestampMs,
+    ) -> Result<()> {
         let mut topics = self.stored.lock();
-        let removed = topics.note_removed_tombstones(log.partition(), last_offset, log.now());
+        let removed = topics.note_removed_tombstones(log.partition(), last_offset, time);
         log.remember_removed_tombstones(removed);
         self.store_settings(&mut topics, log)
     }

@@ -174,6 +174,71 @@ fn a_commit_after_the_removal_does_not_hide_it() {
 }
 
 #[test]
+fn a_commit_from_a_clock_that_was_ahead_does_not_hide_the_removal() {
+    for is_consumer in [false, true] {
+        let home = home();
+        let owner = with_tombstone(&home);
+        home.clock.advance(365 * DAY);
+        let consumer = is_consumer.then(|| Manager::open_consumer(home.options()).unwrap());
+        commit(consumer.as_ref().unwrap_or(&owner), "slow", 1);
+        drop(consumer);
+        home.clock.advance(-365 * DAY);
+        expire_tombstones(&home, &owner);
+        assert_missed(resume(&owner, "slow"));
+        assert_eq!(resume(&owner, "slow").unwrap().position(), Offset(1));
+    }
+}
+
+#[test]
+fn a_commit_before_the_resume_does_not_hide_the_removal() {
+    for (is_consumer, is_atomic) in [(false, false), (false, true), (true, false)] {
+        let home = home();
+        let owner = with_tombstone(&home);
+        commit(&owner, "slow", 1);
+        expire_tombstones(&home, &owner);
+        owner.close().unwrap();
+        home.clock.advance(DAY);
+        for run in 0..3 {
+            let manager = if is_consumer {
+                Manager::open_consumer(home.options()).unwrap()
+            } else {
+                home.open()
+            };
+            for group in ["slow", "new"] {
+                if is_atomic {
+                    let mut write = WriteBatch::new();
+                    write.commit_offset(&t0(&manager), group, Offset(1));
+                    manager.write(&mut write).unwrap();
+                } else {
+                    commit(&manager, group, 1);
+                }
+            }
+            if run == 1 {
+                assert_missed(resume(&manager, "slow"));
+            } else if run == 2 {
+                assert_eq!(resume(&manager, "slow").unwrap().position(), Offset(1));
+                assert_eq!(resume(&manager, "new").unwrap().position(), Offset(1));
+            }
+            manager.close().unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_cursor_at_offset_0_returns_no_value_whose_tombstone_is_gone() {
+    let home = home();
+    let manager = home.open();
+    put(&t0(&manager), "alice", Some("admin"));
+    let mut cursor = resume(&manager, "slow").unwrap();
+    assert_eq!(cursor.next_records(1).unwrap().len(), 1);
+    cursor.give_back(0);
+    put(&t0(&manager), "alice", None);
+    expire_tombstones(&home, &manager);
+    let records = cursor.next_records(10).unwrap();
+    assert_eq!(records.get(0).unwrap().key, Some(&b"other"[..]));
+}
+
+#[test]
 fn kafkas_defaults_report_nothing() {
     let home = Home::new().set("cleanup.policy", "compact");
     let manager = with_tombstone(&home);
