@@ -14,7 +14,6 @@ use crate::format::uuid::Uuid;
 use crate::format::{partition_metadata, store_file};
 use crate::inspect::view::partitions;
 use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed};
-use crate::log::FindingKind;
 use crate::manager::{PresentLogs, read_store_file, remove_tree, stored_log_id};
 use crate::sorted::OrderBy;
 use crate::types::{TimestampMs, TopicPartition};
@@ -89,8 +88,7 @@ impl Run<'_> {
     /// Reports or removes the logs that only the targets have, and reports those that were re-created too late.
     pub(super) fn report_deleted(&mut self) -> Result<()> {
         let present = partitions(&*self.sources.fs, &self.sources.selection.dirs)?;
-        let mut findings = self.done.findings.iter();
-        let prunes = self.options.prune && findings.all(|found| found.kind != FindingKind::Failed);
+        let prunes = self.options.prune && self.done.is_complete();
         for to in 0..self.targets.len() {
             let path = self.targets[to].path.clone();
             let mut deleted = self.targets[to].logs_other_than(&present);

@@ -17,6 +17,7 @@ mod instant;
 mod kraft;
 mod links;
 pub(crate) mod local;
+mod moves;
 mod order;
 mod shortened;
 mod sources;
@@ -99,6 +100,12 @@ pub struct Backup {
 }
 
 impl Backup {
+    fn is_complete(&self) -> bool {
+        self.findings
+            .iter()
+            .all(|found| found.kind != FindingKind::Failed)
+    }
+
     /// Adds the work of an earlier round.
     fn after(mut self, earlier: Self) -> Self {
         self.removed.extend(earlier.removed);
@@ -147,8 +154,8 @@ pub fn copy_with(
 }
 
 impl Selection {
-    /// As [`copy`], for the selected logs. Directories and `targets` are paired in order, except that a log stays in the
-    /// target that already holds it.
+    /// As [`copy`], for the selected logs. Directories and `targets` are paired in order. If a log has moved, its copy
+    /// follows it. With fewer or more targets than directories, it stays in the target that holds it.
     pub fn copy(
         &self,
         fs: &Arc<dyn FileSystem>,
@@ -166,10 +173,38 @@ impl Selection {
             .iter()
             .try_for_each(|dir| ensure_is_dir(&**fs, dir))?;
         let selection = Self::new(resolve(&self.dirs)?, self.only.clone());
-        let (targets, mut done, mut round) = (resolve(targets)?, Backup::default(), 0);
+        let targets = resolve(targets)?;
+        let mut done = selection.copy_in_rounds(fs, &targets, config, options)?;
+        // A copy is moved only after it has been compared with its log.
+        let misplaced = selection.misplaced(&**fs, &targets)?;
+        if misplaced.is_empty() || !done.is_complete() {
+            return Ok(done);
+        }
+        for copy in misplaced {
+            let moved = copy.move_copy(fs, &targets, config)?;
+            if !moved.is_complete() {
+                done.findings.extend(moved.findings);
+                return Ok(done);
+            }
+        }
+        // Only a target that has all logs of its directory gets the directory's own files.
+        Ok(selection
+            .copy_in_rounds(fs, &targets, config, options)?
+            .after(done))
+    }
+
+    /// Copies until the logs end at one instant. All paths are absolute.
+    fn copy_in_rounds(
+        &self,
+        fs: &Arc<dyn FileSystem>,
+        targets: &[PathBuf],
+        config: &Resolved,
+        options: BackupOptions,
+    ) -> Result<Backup> {
+        let (mut done, mut round) = (Backup::default(), 0);
         loop {
             round += 1;
-            let mut run = Run::start(fs, &selection, &targets, config, options)?;
+            let mut run = Run::start(fs, self, targets, config, options)?;
             let is_atomic = run.finish(round > 1)?;
             if !is_atomic && round == ROUNDS_MAX && run.has_atomic_writes {
                 let text = "the copy would hold part of an atomic write, because logs were moved, truncated or compacted, or \
@@ -351,12 +386,13 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
+    /// A copy in another target than the source's own is updated there, and may be moved afterwards (`moves.rs`).
     fn target_for(&self, source: usize, partition: &TopicPartition) -> usize {
-        let holder = self
-            .targets
-            .iter()
-            .position(|target| target.holds(partition));
-        holder.unwrap_or(source % self.targets.len())
+        let own = source % self.targets.len();
+        let mut others = (0..self.targets.len()).filter(|to| *to != own);
+        others
+            .find(|to| self.targets[*to].holds(partition))
+            .unwrap_or(own)
     }
 
     /// Copies the logs. Returns false if another round is needed.

@@ -3,6 +3,7 @@
 pub(crate) mod archives;
 mod beside_writer;
 mod inventory;
+mod moves;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
