@@ -1,21 +1,23 @@
 //! Removes deleted logs from the disk after a delay, or at once when space is needed. Implements manager.md 8.
 //!
-//! The `-delete` directory is the proof that a log was deleted, and not lost. So it stays, emptied, while that proof is needed: until the
-//! checkpoint no longer lists the log, and while a directory that may hold an old copy of the log is offline.
+//! The `-delete` directory is the proof that a log was deleted, and not lost. So it stays, emptied, while that proof is needed: until no
+//! checkpoint lists the log, and while a directory that may hold an old copy of the log is offline. Another directory's checkpoint lists
+//! it if a move has left an entry there.
 
+use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use super::{Dirs, LogDir};
 use crate::error::Result;
-use crate::format::checkpoint::{Offsets, RECOVERY_POINT_FILE};
+use crate::format::checkpoint::RECOVERY_POINT_FILE;
 use crate::format::names::{marked_dir_name, parse_topic_partition};
 use crate::format::uuid::Uuid;
+use crate::io::FileSystem;
 use crate::io::sync::Mutex;
-use crate::io::{FileSystem, exists};
 use crate::log::{Deleted, DirHealth, Log, group_files};
 use crate::manager::context::Context;
-use crate::sorted::SortedMap;
+use crate::sorted::SortedSet;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// The most indexes that one operation takes off the disk. Another process may be consuming whatever is freed.
@@ -28,8 +30,8 @@ const RETRY_MS: i64 = 1000;
 #[derive(Debug, Default)]
 pub(in crate::manager) struct Deletions {
     waiting: Mutex<Vec<Deletion>>,
-    /// Whether startup could not load a directory.
-    is_any_dir_hidden: bool,
+    /// All log directories.
+    dirs: Vec<Arc<DirHealth>>,
 }
 
 #[derive(Debug)]
@@ -69,8 +71,8 @@ impl Deletions {
     }
 
     /// Marks all that are scheduled so far as found at startup.
-    pub(super) fn inherited(mut self, is_any_dir_hidden: bool) -> Self {
-        self.is_any_dir_hidden = is_any_dir_hidden;
+    pub(super) fn inherited(mut self, dirs: &[LogDir]) -> Self {
+        self.dirs = dirs.iter().map(|dir| Arc::clone(&dir.health)).collect();
         for deletion in self.waiting.get_mut() {
             deletion.is_inherited = true;
         }
@@ -102,15 +104,15 @@ impl Deletions {
             .extract_if(.., |one| is_due(one))
             .collect();
         let mut outcome = Ok(());
-        // The entries of each directory's recovery point checkpoint, which is parsed only once.
-        let mut checkpoints = SortedMap::new();
+        let listed = OnceCell::new();
         // An offline directory is left to the next startup.
         for mut deletion in due.into_iter().filter(|one| one.health.check().is_ok()) {
             if let Some(log) = deletion.log.upgrade() {
                 context.revoke_files_below(&deletion.path);
                 log.release_segments();
             }
-            match self.remove(context.fs(), &deletion, &mut checkpoints) {
+            let listed = listed.get_or_init(|| self.listed_logs(context.fs()));
+            match self.remove(context.fs(), &deletion, listed.as_ref()) {
                 Ok(true) => continue,
                 Ok(false) => {
                     deletion.since =
@@ -123,12 +125,25 @@ impl Deletions {
         outcome
     }
 
+    /// The logs with synced records that a recovery point checkpoint lists, or `None` if the content of one is unknown.
+    fn listed_logs(&self, fs: &dyn FileSystem) -> Option<SortedSet<TopicPartition>> {
+        let mut listed = SortedSet::new();
+        for dir in self.dirs.iter().filter(|dir| dir.check().is_ok()) {
+            for (partition, point) in dir.stored_offsets(fs, RECOVERY_POINT_FILE).ok()?? {
+                if point > Offset::ZERO {
+                    listed.insert(partition);
+                }
+            }
+        }
+        Some(listed)
+    }
+
     /// Removes the files of a deleted log, and its directory unless that is still needed. Returns whether this owner is done with it.
     fn remove(
         &self,
         fs: &dyn FileSystem,
         deletion: &Deletion,
-        checkpoints: &mut SortedMap<PathBuf, Option<Offsets>>,
+        listed: Option<&SortedSet<TopicPartition>>,
     ) -> Result<bool> {
         let (health, path) = (&deletion.health, &deletion.path);
         // If the rename were lost, the log would return without some of its segments.
@@ -136,19 +151,12 @@ impl Deletions {
         let Some(partition) = deleted_partition(path) else {
             return remove_tree(fs, path).map(|()| true);
         };
-        if !checkpoints.contains_key(health.path()) {
-            checkpoints.insert(
-                health.path().to_owned(),
-                health.stored_offsets(fs, RECOVERY_POINT_FILE)?,
-            );
-        }
-        let is_listed = match &checkpoints[health.path()] {
-            Some(points) => points.get(&partition) > Some(&Offset::ZERO),
-            None => true,
-        };
+        let is_any_offline = self.dirs.iter().any(|dir| dir.check().is_err());
+        let is_listed = listed.is_none_or(|listed| listed.contains(&partition));
         // The entry may be that of a new log of this name.
-        let is_awaited = is_listed && !exists(fs, &health.path().join(partition.to_string()))?;
-        if !is_awaited && !self.is_any_dir_hidden {
+        let has_new_log =
+            |dir: &Arc<DirHealth>| fs.stat(&dir.path().join(partition.to_string())).is_ok();
+        if !is_any_offline && (!is_listed || self.dirs.iter().any(has_new_log)) {
             return remove_tree(fs, path).map(|()| true);
         }
         match fs.list(path) {
@@ -159,7 +167,7 @@ impl Deletions {
                 }
             }
         }
-        Ok(self.is_any_dir_hidden)
+        Ok(is_any_offline)
     }
 }
 

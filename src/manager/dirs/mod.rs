@@ -85,13 +85,12 @@ impl Dirs {
                 dir.list_unserved(dir.context.fs());
             }
         }
-        let is_any_hidden = all.iter().any(|dir| !dir.was_loaded);
         Self {
+            deletions: deletions.inherited(&all),
             all,
             cleaner_offsets: Mutex::default(),
             removing_future: Mutex::default(),
             store_files: StoreFiles::default(),
-            deletions: deletions.inherited(is_any_hidden),
             registry: Arc::clone(logs),
         }
     }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use klog::ErrorKind;
 use klog::config::ConfigSet;
 use klog::io::RealFs;
+use klog::io::sim::{Fault, OpKind};
 use klog::log::{AppendOptions, CursorOptions, Log, WriteDurability};
 use klog::manager::{CreateOptions, Manager, ManagerOptions};
 use klog::types::Offset;
@@ -237,4 +238,33 @@ fn a_log_moves_while_others_append_and_read() {
     assert_eq!(engine::offsets(&log, 0), (0..end.0).collect::<Vec<_>>());
     manager.remove_deleted().unwrap();
     println!("moves: {moves} moves, {} records meanwhile", end.0);
+}
+
+#[test]
+fn the_entry_of_a_removed_copy_does_not_make_a_deleted_log_look_lost() {
+    for errno in [libc::ENOSPC, libc::EIO] {
+        let mut two = Two::new();
+        two.keys
+            .push(("log.segment.delete.delay.ms", "0".to_owned()));
+        let manager = two.open();
+        let log = engine::t0(&manager);
+        fill(&log, 5);
+        manager.close().unwrap();
+        // The target of an abandoned move, which cannot rewrite its checkpoint.
+        let checkpoint = format!("{B}/recovery-point-offset-checkpoint");
+        klog::io::replace_file(&two.disk, Path::new(&checkpoint), b"0\n1\nt 0 5\n").unwrap();
+        two.disk.inject(Fault {
+            times: u64::MAX,
+            ..Fault::once(OpKind::Write, &checkpoint, errno)
+        });
+        let manager = two.open();
+        manager.delete_log(&t0()).unwrap();
+        let _ = manager.run(klog::manager::Task::DeleteLogs);
+        let _ = manager.close();
+        two.disk.clear_faults();
+        let manager = two.open();
+        assert!(manager.failed_logs().is_empty() && manager.logs().is_empty());
+        manager.close().unwrap();
+        assert_eq!(two.places(), [] as [PathBuf; 0]);
+    }
 }

@@ -97,8 +97,7 @@ impl World {
             self.accepts(dir)
         });
         // A copy or a note that a move has left suggests that the log is on a bad disk.
-        let has_traces =
-            self.is_moving(index) || !model.left_by_moves.is_empty() || self.has_future(index);
+        let has_traces = self.is_moving(index) || model.has_move_traces || self.has_future(index);
         let is_allowed = self.bad.is_empty() || is_new && model.is_absent() && !has_traces;
         let must_work = self.is_settled() && has_place && is_allowed;
         let must_fail = !is_new && (0..DIRS.len()).any(|dir| !self.is_online(dir));
@@ -283,9 +282,7 @@ impl World {
         // A crash may still complete or undo a move that has failed.
         model.home = is_done.then_some(to);
         if is_unfinished {
-            model
-                .left_by_moves
-                .extend(model.contents.iter().flatten().cloned());
+            model.has_move_traces = true;
             let has_moved = home_of(log) != from;
             self.reached.insert(if has_moved {
                 Reached::SourceLostInSwap

@@ -15,9 +15,8 @@ pub(super) struct Partition {
     pub(super) home: Option<usize>,
     /// Whether only this run has failed to create it. The manager must then keep track of the remains.
     pub(super) has_failed_in_this_run: bool,
-    /// What the sources of unfinished moves have kept. If the log is deleted while such a source is offline, startup cannot tell that
-    /// from the loss of the move's target, and serves the last copy.
-    pub(super) left_by_moves: BTreeSet<Records>,
+    /// Whether an unfinished move may have left a copy or a note.
+    pub(super) has_move_traces: bool,
 }
 
 impl Partition {
@@ -27,7 +26,7 @@ impl Partition {
             positions: [0].into(),
             home: None,
             has_failed_in_this_run: false,
-            left_by_moves: BTreeSet::new(),
+            has_move_traces: false,
         }
     }
 
@@ -61,14 +60,7 @@ impl Partition {
     /// Checks what the partition holds, which then is the only alternative.
     pub(super) fn observe(&mut self, found: Option<Records>) -> Result<(), String> {
         if !self.contents.contains(&found) {
-            let is_last_copy = found
-                .as_ref()
-                .is_some_and(|records| self.left_by_moves.contains(records));
-            if !(is_last_copy && self.contents.contains(&None)) {
-                return Err(format!("found {found:?}, but expected {self:?}"));
-            }
-            self.positions
-                .extend(0..=found.iter().flatten().count().try_into().unwrap());
+            return Err(format!("found {found:?}, but expected {self:?}"));
         }
         if found.is_none() {
             (self.positions, self.home) = ([0].into(), None);
