@@ -287,7 +287,8 @@ impl<'a> Stager<'a> {
         let prefix = Prefix::of(log, &self.held, &mut self.verified)?;
         // After the view was taken, so that it includes whatever that lacks.
         let lost = lost_segments(view.files.base(), &view.dir, Evidence::LeftoverIndexes)?;
-        let overwrites = self.approve(view, log, &prefix, &lost)?;
+        let lost_tail = lost_tail(view, log)?;
+        let overwrites = self.approve(view, log, &prefix, &lost, lost_tail.as_ref())?;
         let layout = prefix.layout(&self.held, overwrites);
         let segments = log.segments();
         let files = segments
@@ -336,7 +337,7 @@ impl<'a> Stager<'a> {
             properties: PropertiesFile::read(source, &view.dir)?,
             writers: read_writer_history(source, &view.dir)?,
             lost,
-            lost_tail: lost_tail(view, log)?,
+            lost_tail,
             commits,
             epochs: epoch_checkpoint::write(&epochs(view, log, prefix.start)?),
             snapshots: match prefix.corruption {
@@ -392,13 +393,14 @@ impl<'a> Stager<'a> {
         log: &Log,
         prefix: &Prefix,
         lost: &[LostSegment],
+        lost_tail: Option<&Range<Offset>>,
     ) -> Result<bool> {
         let mut conflict = None;
         if !self.is_new {
             conflict = self.conflict(view, log, prefix, lost)?;
         }
         // The records may be lost, but their offsets were given out.
-        let source_end = lost_tail(view, log)?.map_or(prefix.end, |lost| lost.end);
+        let source_end = lost_tail.map_or(prefix.end, |lost| lost.end);
         if self.synced_end > source_end && self.replaces.is_none() {
             let last = self.synced_end + -1;
             conflict.get_or_insert(format!(

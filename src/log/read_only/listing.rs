@@ -24,6 +24,8 @@ const LISTINGS_MAX: usize = 10;
 pub(super) struct Listing {
     /// The identity of each `.log` file.
     logs: SortedMap<Offset, FileIdentity>,
+    /// The identity of each `.log.swap` file, which tells one swap from the next.
+    swaps: SortedMap<Offset, FileIdentity>,
     /// The `.log` and index files that are in use, and the `.swap` files that are about to be.
     files: SortedSet<SegmentFile>,
 }
@@ -64,15 +66,21 @@ impl Listing {
             if !is_in_use || file.kind == SegmentFileKind::Snapshot {
                 continue;
             }
-            if file.kind == SegmentFileKind::Log && file.state == FileState::Live {
-                let identity = match known.get(&file.offset) {
+            if file.kind == SegmentFileKind::Log {
+                let is_live = file.state == FileState::Live;
+                let identity = match known.get(&file.offset).filter(|_| is_live) {
                     Some(identity) => *identity,
                     None => match fs.stat(&dir.join(file.name())) {
                         Err(e) if e.is_not_found() => return Ok(None),
                         stat => stat?.identity,
                     },
                 };
-                taken.logs.insert(file.offset, identity);
+                let identities = if is_live {
+                    &mut taken.logs
+                } else {
+                    &mut taken.swaps
+                };
+                identities.insert(file.offset, identity);
             }
             taken.files.insert(file);
         }
@@ -108,6 +116,12 @@ impl Listing {
         Ok(None)
     }
 
+    /// The base offsets of the closed segments that the later listing `now` lacks.
+    fn missing_from(&self, now: &Self, active: Offset) -> Vec<Offset> {
+        let closed = self.bases_below(active);
+        closed.filter(|&base| now.log(base).is_none()).collect()
+    }
+
     /// Whether the closed segments that are missing from the later listing `now` were really deleted, and are not just being renamed.
     pub(super) fn are_gone_since(
         &self,
@@ -116,10 +130,7 @@ impl Listing {
         fs: &dyn FileSystem,
         dir: &Path,
     ) -> Result<bool> {
-        for base in self
-            .bases_below(active)
-            .filter(|&base| now.log(base).is_none())
-        {
+        for base in self.missing_from(now, active) {
             let live = SegmentFile::live(base, SegmentFileKind::Log);
             let swap = live.in_state(FileState::Swap);
             // During a swap the file has either its `.log` or its `.swap` name. If it is renamed between two checks, both can miss it, so
@@ -144,8 +155,7 @@ impl Listing {
         fs: &dyn FileSystem,
         dir: &Path,
     ) -> Result<bool> {
-        let mut gone: Vec<Offset> = self.bases_below(active).collect();
-        gone.retain(|base| now.log(*base).is_none());
+        let gone = self.missing_from(now, active);
         if gone.is_empty() {
             return Ok(false);
         }
@@ -203,7 +213,9 @@ impl Listing {
             let below = |file: &&SegmentFile| file.offset < active;
             listing.files.iter().filter(below).copied().collect()
         };
-        self.logs.range(..active).eq(other.logs.range(..active)) && files(self) == files(other)
+        self.logs.range(..active).eq(other.logs.range(..active))
+            && self.swaps.range(..active).eq(other.swaps.range(..active))
+            && files(self) == files(other)
     }
 
     /// Compares the segments up to the active one with those of the later listing `now`.
@@ -281,6 +293,12 @@ mod tests {
         assert_eq!(
             half_done.difference(&half_done, Offset(20)),
             Difference::Unchanged
+        );
+        let mut next_swap = half_done.clone();
+        next_swap.swaps.insert(Offset(0), identity(9));
+        assert_eq!(
+            half_done.difference(&next_swap, Offset(20)),
+            Difference::Unknown
         );
         let undone = listing(&[(0, 1), (10, 2), (20, 3)], &[]);
         assert_eq!(
