@@ -64,7 +64,9 @@ pub(super) fn snapshots(view: &View<'_>, log: &Log) -> Result<Vec<SnapshotSource
             && snapshot::read_entries(len, &mut |to, at| file.read_at(to, at), &mut |_| {})?.is_ok()
         {
             found.push((offset, Some(file)));
-        } else if offset == end && end > log.start_offset() {
+        } else if offset == end
+            && (end > log.start_offset() || !log.producers_after(None, 1).is_empty())
+        {
             found.push((offset, None));
         }
     }

@@ -7,7 +7,7 @@
 //! after a crash syncs the snapshot that it reads only if it is not empty. An empty one is *inherited*: used as the previous process has
 //! left it, possibly unsynced.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -67,14 +67,39 @@ pub(super) struct ProducerLog {
 /// The offsets over which the producer state is rebuilt.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RebuildRange {
-    /// The log start offset.
-    pub(super) log_start: Offset,
+    /// Where a replay starts if there is no snapshot.
+    start: Offset,
+    /// Whether a snapshot at `start` is used, if it has producers.
+    uses_first_snapshot: bool,
     /// The state reflects the batches below this offset.
-    pub(super) end: Offset,
+    end: Offset,
     /// The time at which the expiration of producers is judged.
-    pub(super) now: TimestampMs,
+    now: TimestampMs,
     /// See [`LogConfig::dates_producers`].
-    pub(super) dates_producers: bool,
+    dates_producers: bool,
+}
+
+impl RebuildRange {
+    /// The range for the `offsets` of a log with these `segments`.
+    ///
+    /// Kafka uses nothing from below the log start offset, and no snapshot at it. So a restart forgets the producers whose records are
+    /// deleted, and stores their retries again. klog starts at the first segment instead, whose snapshot has those producers.
+    pub(super) fn new(
+        config: &LogConfig,
+        segments: &[Arc<Segment>],
+        offsets: Range<Offset>,
+        now: TimestampMs,
+    ) -> Self {
+        let first_base = segments.first().map(|first| first.base_offset());
+        let first_base = first_base.filter(|_| !config.rules.follows_kafka);
+        Self {
+            start: first_base.unwrap_or(offsets.start),
+            uses_first_snapshot: first_base.is_some(),
+            end: offsets.end,
+            now,
+            dates_producers: config.dates_producers(),
+        }
+    }
 }
 
 impl ProducerLog {
@@ -149,10 +174,10 @@ impl ProducerLog {
     }
 
     /// Applies a new log start offset: forgets the transactions that ended below it (tests/spec/state.md 6.10).
-    pub(super) fn raise_start(&mut self, start: Offset) {
+    pub(super) fn raise_start(&mut self, start: Offset, range: RebuildRange) {
         self.producers.transactions.on_log_start(start);
         self.map_end = self.map_end.max(start);
-        self.last_snapshot = self.snapshots.last().copied().unwrap_or(start);
+        self.last_snapshot = self.snapshots.last().copied().unwrap_or(range.start);
     }
 
     /// Records that the state reflects all batches below `offset`.
@@ -286,6 +311,13 @@ impl ProducerLog {
         self.unsynced.take()
     }
 
+    /// The snapshot at `offset`, if it still needs a sync.
+    pub(super) fn unsynced_at(&self, offset: Offset) -> Option<&Arc<dyn File>> {
+        self.unsynced
+            .as_ref()
+            .filter(|_| self.unsynced_offset == offset)
+    }
+
     /// Takes back a snapshot whose sync has failed. There cannot be a later one, because a roll waits for that sync.
     pub(super) fn put_back_unsynced(&mut self, file: Arc<dyn File>) {
         self.unsynced.get_or_insert(file);
@@ -369,12 +401,12 @@ impl ProducerLog {
 
     /// Removes the snapshots that the next startup would remove. Call it once there is a snapshot at the log end.
     ///
-    /// These are the strays, and those at or below the log start offset or beyond `range.end`. In a log without records, the second rule
+    /// These are the strays, and those outside the `range`. In a log without records, the second rule
     /// would remove every snapshot, so it is not applied. If Kafka found no snapshot at startup, it would assume that they were lost, and
     /// write new ones.
     pub(super) fn tidy(&mut self, segment_bases: &[Offset], range: RebuildRange) -> Result<()> {
         self.remove_strays(segment_bases)?;
-        if range.end > range.log_start {
+        if range.end > range.start {
             self.drop_out_of_range(range)?;
         }
         Ok(())
@@ -417,19 +449,19 @@ impl ProducerLog {
             // Kafka writes the snapshots of `snapshot_at` even if they are at or below the log start offset. The replay starts at that
             // offset and would miss them, so they are written here, empty.
             for pending in &mut snapshot_at {
-                if let Some(base) = pending.take_if(|base| *base <= range.log_start) {
+                if let Some(base) = pending.take_if(|base| *base <= range.start) {
                     self.map_end = base;
                     self.take_snapshot(Durability::Synced)?;
                 }
             }
-            self.map_end = range.log_start;
+            self.map_end = range.start;
         } else if self.map_end != range.end {
             // The state in memory is for another offset. Start again from a snapshot.
             self.producers.clear();
             self.load_newest(range, shutdown, notes)?;
         } else {
             // The state is already at `range.end`.
-            self.raise_start(range.log_start);
+            self.raise_start(range.start, range);
         }
         if range.end > self.map_end && !was_empty {
             self.replay(segments, range, &snapshot_at, notes)?;
@@ -438,20 +470,26 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Removes the snapshots at or below the log start offset, and those beyond `range.end`.
+    /// Removes the snapshots beyond `range.end`, and those up to `range.start` that are not used.
     fn drop_out_of_range(&mut self, range: RebuildRange) -> Result<()> {
         // The `max` keeps `below` and `above` from overlapping.
-        let last_kept = range.end.max(range.log_start);
-        let below = self.snapshots.range(..=range.log_start);
+        let last_kept = range.end.max(range.start);
+        let below = self.snapshots.range(..=range.start);
         let above = self
             .snapshots
             .range((Bound::Excluded(last_kept), Bound::Unbounded));
-        let out: Vec<Offset> = below.chain(above).copied().collect();
+        let mut out: Vec<Offset> = below.chain(above).copied().collect();
+        if range.uses_first_snapshot
+            && out.contains(&range.start)
+            && !self.is_snapshot_empty(range.start)?
+        {
+            out.retain(|offset| *offset != range.start);
+        }
         out.into_iter().try_for_each(|offset| self.remove(offset))
     }
 
-    /// Loads the newest valid snapshot, and removes the corrupt ones after it. If there is none, the state starts empty at the log start
-    /// offset.
+    /// Loads the newest valid snapshot, and removes the corrupt ones after it. If there is none, the state starts empty at
+    /// `range.start`.
     fn load_newest(
         &mut self,
         range: RebuildRange,
@@ -489,8 +527,8 @@ impl ProducerLog {
                 }
             }
         }
-        self.map_end = range.log_start;
-        self.last_snapshot = range.log_start;
+        self.map_end = range.start;
+        self.last_snapshot = range.start;
         Ok(())
     }
 
@@ -528,7 +566,7 @@ impl ProducerLog {
         let base_of_end = above.checked_sub(1).map(|i| segments[i].base_offset());
         for segment in segments::range(segments, self.map_end, range.end) {
             let base = segment.base_offset();
-            let start = base.max(self.map_end).max(range.log_start);
+            let start = base.max(self.map_end).max(range.start);
             self.map_end = start;
             if snapshot_at.contains(&Some(base)) {
                 self.take_snapshot(Durability::Synced)?;

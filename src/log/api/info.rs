@@ -357,7 +357,11 @@ impl Log {
     pub fn expire_producers(&self) -> Result<usize> {
         let mut writer = self.writer.lock();
         self.local.check_changeable()?;
-        Ok(writer.expire_producers())
+        let expired = writer.expire_producers();
+        writer
+            .remove_expired_snapshot()
+            .map_err(|e| self.local.record_error(e))?;
+        Ok(expired)
     }
 
     /// As [`Self::expire_producers`], for a read-only log.

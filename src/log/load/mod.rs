@@ -774,12 +774,8 @@ impl Loader<'_> {
         let resumed_at = self.resumed_at.filter(is_in_last);
         needed.extend(resumed_at);
         producers.remove_known_strays(&needed)?;
-        let range = RebuildRange {
-            log_start,
-            end,
-            now: self.now,
-            dates_producers: self.options.config.dates_producers(),
-        };
+        let config = &self.options.config;
+        let range = RebuildRange::new(config, segments.as_slice(), log_start..end, self.now);
         // After a clean shutdown, the rebuild follows Kafka and writes a snapshot even for a log without records. The next startup only
         // removes it again. An empty log that does not follow Kafka avoids that snapshot by rebuilding as after a crash.
         let omits_snapshot = !self.options.config.rules.follows_kafka && log_start == end;

@@ -102,12 +102,8 @@ impl Loader<'_> {
         // The snapshots above `known_below` are *outdated*: they may describe records that recovery truncates. The rebuild below must not
         // use them. Their files are deleted only after the scan, once the corruption policy has allowed any truncation.
         self.outdated.extend(producers.set_aside_above(known_below));
-        let range = RebuildRange {
-            log_start,
-            end: known_below,
-            now: self.now,
-            dates_producers: self.options.config.dates_producers(),
-        };
+        let offsets = log_start..known_below;
+        let range = RebuildRange::new(&self.options.config, &self.segments, offsets, self.now);
         let flushed_roll = self.is_roll_flushed(&segment).then_some(base);
         producers.assume_durable(self.synced_snapshot.or(flushed_roll));
         producers.rebuild(&self.segments, range, Shutdown::Unclean, &mut self.notes)?;

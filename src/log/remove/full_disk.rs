@@ -10,7 +10,7 @@ use crate::types::Offset;
 
 impl Remover {
     /// Frees a few blocks and an inode by *spilling* one file: the file is kept only in memory until there is space again
-    /// (`src/log/dir/spill.rs`). It is an index, or a producer snapshot at or below the log start offset, which loading never uses. Returns
+    /// (`src/log/dir/spill.rs`). It is an index, or a producer snapshot at or below the log start offset that loading does not need. Returns
     /// whether there was such a file.
     pub(crate) fn borrow_space(&self) -> Result<bool> {
         let writer = self.writer.lock();
@@ -22,7 +22,9 @@ impl Remover {
         let is_spare = |file: &SegmentFile| match file.kind {
             _ if file.state != FileState::Live => false,
             SegmentFileKind::OffsetIndex | SegmentFileKind::TimeIndex => true,
-            SegmentFileKind::Snapshot => file.offset <= self.published.start_offset(),
+            SegmentFileKind::Snapshot => {
+                file.offset <= self.published.start_offset() && !writer.needs_first_snapshot()
+            }
             _ => false,
         };
         let dir = self.local.dir();
@@ -56,6 +58,7 @@ impl Remover {
         if next.base_offset() > limit.min(writer.high_watermark()) {
             return Ok(None);
         }
+        writer.sync_first_snapshot(next.base_offset())?;
         // First remove the segment from the manifest, the file that lists the segments, or the next startup would report it as lost. The
         // guard `_unlisted` keeps it from being listed again meanwhile.
         let _unlisted = self.unlist(&|base| base < next.base_offset())?;
@@ -83,10 +86,10 @@ impl Remover {
                 remove_files(self.local.fs(), &dir, oldest.base_offset(), state)?;
             }
             writer.remove_snapshot(oldest.base_offset())?;
-            if next.size_bytes() == 0 {
-                // The log is empty now, and the snapshot of `next` is at the log start offset, where loading never uses one. The log may
-                // have rolled just to delete its last records. The new segment has then used as many inodes as the old one frees, so
-                // removing this snapshot may be the only net gain.
+            if next.size_bytes() == 0 && !writer.needs_first_snapshot() {
+                // The log is empty now, and loading does not need the snapshot of `next`. The log may have rolled just to delete its
+                // last records. The new segment has then used as many inodes as the old one frees, so removing this snapshot may be the
+                // only net gain.
                 writer.remove_snapshot(next.base_offset())?;
             }
             Ok(())

@@ -401,6 +401,7 @@ impl Remover {
             return Ok(Deleted::default());
         }
         debug_assert!(count < list.len(), "the active segment is never deleted");
+        writer.sync_first_snapshot(first_kept)?;
         let _unlisted = self.unlist(&|base| base < first_kept)?;
         // `detach` opens the indexes, so that running reads can continue after the renames. It is first, so that a failure changes nothing.
         for segment in expired {

@@ -405,7 +405,8 @@ impl WriterGuard<'_> {
     /// Raises the log start offset to `start`, which hides the records below it from readers.
     pub(super) fn raise_start(&mut self, start: Offset) {
         if self.published.raise_start(start) {
-            self.state.producers.raise_start(start);
+            let range = self.rebuild_range();
+            self.state.producers.raise_start(start, range);
             self.publish();
         }
     }
@@ -457,6 +458,38 @@ impl WriterGuard<'_> {
         self.state.producers.retire(base)
     }
 
+    /// Whether loading needs the snapshot of the first segment, for the producers whose records are deleted.
+    pub(super) fn needs_first_snapshot(&self) -> bool {
+        !self.producers().is_empty() && !self.local.config().rules.follows_kafka
+    }
+
+    /// Frees the snapshot of a log without records once its producers have expired, because no roll would replace it.
+    pub(super) fn remove_expired_snapshot(&mut self) -> Result<()> {
+        let base = self.active().base_offset();
+        let producers = &self.state.producers;
+        if base == self.state.end
+            && base == self.published.start_offset()
+            && !self.local.config().rules.follows_kafka
+            && producers.producers().is_empty()
+            && producers.current_offset() == Some(base)
+            && !producers.is_snapshot_empty(base)?
+        {
+            self.remove_snapshot(base)?;
+        }
+        Ok(())
+    }
+
+    /// Makes the snapshot at `base` durable, before the segments below it are removed.
+    pub(super) fn sync_first_snapshot(&self, base: Offset) -> Result<()> {
+        match self.state.producers.unsynced_at(base) {
+            Some(file) if self.needs_first_snapshot() => {
+                let synced = file.sync().and_then(|()| self.local.sync_dir());
+                synced.map_err(|e| self.local.record_error(e))
+            }
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn remove_snapshot(&mut self, base: Offset) -> Result<()> {
         self.state.producers.remove(base)
     }
@@ -490,12 +523,12 @@ impl WriterGuard<'_> {
 
     /// The offsets and the time for a rebuild of the producer state.
     fn rebuild_range(&self) -> RebuildRange {
-        RebuildRange {
-            log_start: self.published.start_offset(),
-            end: self.state.end,
-            now: self.local.clock().now(),
-            dates_producers: self.local.config().dates_producers(),
-        }
+        RebuildRange::new(
+            &self.local.config(),
+            self.published.segments().as_slice(),
+            self.published.start_offset()..self.state.end,
+            self.local.clock().now(),
+        )
     }
 
     /// Switches the log to the files of `copy`, which has the same records and is dropped afterwards. The log must be frozen.

@@ -7,6 +7,7 @@ use klog::types::{ProducerId, TimestampMs};
 
 use super::{DAY, KAFKA, Machine, back_up};
 use crate::support::engine::{NOW, t0};
+use crate::support::random::Random;
 
 const STAMP: ProducerStamp = ProducerStamp {
     id: ProducerId(7),
@@ -17,11 +18,18 @@ const STAMP: ProducerStamp = ProducerStamp {
 
 /// Sends the first batch of producer 7. Returns whether it was stored, and not recognized as a retry.
 fn send(log: &Log, timestamp: i64) -> bool {
+    send_as(log, STAMP.id.0, timestamp)
+}
+
+fn send_as(log: &Log, id: i64, timestamp: i64) -> bool {
     let mut batch = BatchBuilder::new();
     let time = TimestampMs(timestamp);
     batch.push(time, None, Some(b"v"), [].into_iter()).unwrap();
     let options = AppendOptions {
-        producer: Some(STAMP),
+        producer: Some(ProducerStamp {
+            id: ProducerId(id),
+            ..STAMP
+        }),
         ..AppendOptions::default()
     };
     log.append(&mut batch, &options).unwrap().bytes_appended > 0
@@ -71,4 +79,62 @@ fn a_crash_and_a_backup_keep_a_producer_with_old_timestamps() {
             manager.close().unwrap();
         }
     }
+}
+
+/// Producers append, records are deleted and the owner restarts, in any order. No retry is ever stored again.
+#[test]
+fn a_retry_is_recognized_after_its_records_are_deleted() {
+    let mut random = Random::from_env("a_retry_is_recognized_after_its_records_are_deleted");
+    for _ in 0..60 {
+        let mut machine = Machine::new();
+        let mut manager = machine.open("");
+        let (mut producers, mut steps) = (0, Vec::new());
+        for _ in 0..25 {
+            let log = t0(&manager);
+            let step = random.below(8);
+            steps.push(step);
+            match step {
+                0 | 1 => {
+                    assert!(send_as(&log, producers, NOW));
+                    // A power cut may take an unsynced append, and its producer with it.
+                    log.flush().unwrap();
+                    producers += 1;
+                }
+                2 => drop(log.roll().unwrap()),
+                3 | 4 => {
+                    let before = (log.end_offset() + -random.between(0, 1)).max(log.start_offset());
+                    manager.delete_records(&log, before).unwrap();
+                }
+                5 => manager.run(Task::Retention).unwrap(),
+                6 => {
+                    manager.close().unwrap();
+                    manager = machine.open("");
+                }
+                _ => {
+                    machine = Machine::on(machine.disk.after_power_cut(random.u64()));
+                    manager.abandon();
+                    manager = machine.open("");
+                }
+            }
+            for id in 0..producers {
+                assert!(
+                    !send_as(&t0(&manager), id, NOW),
+                    "producer {id} after {steps:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_backup_of_an_emptied_log_recognizes_a_retry() {
+    let (source, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let manager = klog::Manager::open_dir(source.path()).unwrap();
+    let log = t0(&manager);
+    assert!(send(&log, log.now().0));
+    manager.delete_records(&log, log.end_offset()).unwrap();
+    manager.run(Task::Retention).unwrap();
+    back_up(source.path(), copy.path());
+    let restored = klog::Manager::open_dir(copy.path()).unwrap();
+    assert!(!send(&t0(&restored), log.now().0));
 }
