@@ -16,6 +16,8 @@ pub const LOG_START_FILE: &str = "log-start-offset-checkpoint";
 pub const HIGH_WATERMARK_FILE: &str = "replication-offset-checkpoint";
 /// Name of the file with the first dirty offsets.
 pub const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
+/// Name of klog's file that lists the replicas. Its offsets are 0.
+pub(crate) const REPLICA_FILE: &str = "klog.replica-checkpoint";
 
 /// The entries of a checkpoint, sorted by topic, then partition.
 pub type Offsets = BTreeMap<TopicPartition, Offset>;

@@ -79,6 +79,8 @@ pub use context::Access;
 use context::Context;
 use dirs::Dirs;
 pub use dirs::MissingDir;
+#[doc(hidden)]
+pub(crate) use dirs::ReplicaList;
 pub(crate) use dirs::{
     ForeignCheckpoint, History, PresentLogs, accept_missing_logs, check_restored, check_topic_case,
     count_files, empty_mount_points, has_moved, introduce_siblings, missing_logs, read_incomplete,

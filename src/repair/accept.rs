@@ -15,7 +15,9 @@ use crate::io::{FileSystem, OverlayFs, remove_file_if_exists, replace_file};
 use crate::log::manifest_file::{Evidence, accept_losses, lost_segments};
 use crate::log::verdict::Policy;
 use crate::log::{Salvage, Shutdown, open_all, truncate_at_loss};
-use crate::manager::{BrokerView, StoredTopics, accept_missing_logs, lost_logs, recreate_lost_log};
+use crate::manager::{
+    BrokerView, ReplicaList, StoredTopics, accept_missing_logs, lost_logs, recreate_lost_log,
+};
 use crate::sorted::SortedSet;
 use crate::types::{Offset, TopicPartition};
 
@@ -32,12 +34,14 @@ pub(super) fn prepare(
     let mut points = read_offsets(&**fs, &dir.join(RECOVERY_POINT_FILE))?;
     let mut topics = StoredTopics::new(BrokerView::read(&**fs, &selection.dirs, &config.broker));
     let mut damaged = damaged_logs(&**fs, dir, verdict)?;
-    if method == Method::Salvage || method == Method::ByLog && !config.broker.follows_kafka {
-        for partition in lost_logs(&**fs, &selection.dirs, dir)? {
-            if is_selected(&partition) && points.get(&partition) > Some(&Offset::ZERO) {
-                recreate_lost_log(&**fs, dir, &partition)?;
-                damaged.insert(partition);
-            }
+    let replicas = ReplicaList::read(&**fs, dir)?;
+    let keeps_ends =
+        method == Method::Salvage || method == Method::ByLog && !config.broker.follows_kafka;
+    for partition in lost_logs(&**fs, &selection.dirs, dir)? {
+        let has_end = points.get(&partition) > Some(&Offset::ZERO);
+        if is_selected(&partition) && (keeps_ends && has_end || replicas.contains(&partition)) {
+            recreate_lost_log(&**fs, dir, &partition)?;
+            damaged.insert(partition);
         }
     }
     let mut costs = Vec::new();
@@ -59,6 +63,9 @@ pub(super) fn prepare(
         };
         points.remove(&partition);
         topics.read(&**fs, &partition, &log);
+        if replicas.contains(&partition) {
+            topics.take_listed_replica(&partition);
+        }
         let log_config = topics.config(&partition, config);
         let policy = method.policy(&log_config, topics.is_replica(&partition));
         if !salvage.rewrites.is_empty() {

@@ -209,16 +209,9 @@ fn real_fs() -> Arc<dyn FileSystem> {
     Arc::new(RealFs)
 }
 
-fn repair(home: &Home) {
+pub(crate) fn repair(home: &Home, method: Method) {
     let quarantine = home.dir.with_extension("quarantine");
-    apply_with(
-        &real_fs(),
-        &home.dir,
-        &home.config(),
-        &quarantine,
-        Method::ByLog,
-    )
-    .unwrap();
+    apply_with(&real_fs(), &home.dir, &home.config(), &quarantine, method).unwrap();
 }
 
 /// The offsets whose batches are still in the segments of `dir` as they are in those of `healthy`.
@@ -242,7 +235,7 @@ fn check_repair(healthy: &Home, damaged: &Home, file: &Path, harm: Harm) {
     let intact = |name| intact_offsets(&healthy.dir.join(name), &damaged.dir.join(name));
     let expected =
         [("events-0", START), ("prices-0", 0)].map(|(name, start)| (name, start, intact(name)));
-    repair(damaged);
+    repair(damaged, Method::ByLog);
     let manager = damaged.open();
     assert_eq!(manager.failed_logs().len(), 0, "{:?}", manager.report());
     for (name, start, intact) in expected {
@@ -410,7 +403,7 @@ fn a_damaged_file_of_a_store_changes_no_result() {
             for read_only in [true, false, false] {
                 assert_same_or_error(&call_store(&damaged.dir, read_only), &expected, |_| false);
             }
-            repair(damaged);
+            repair(damaged, Method::ByLog);
             assert_eq!(damaged.follow().failed_logs().len(), 0);
         });
     }

@@ -5,8 +5,10 @@ use std::fs;
 
 use klog::log::CursorOptions;
 use klog::manager::{CreateOptions, Manager};
+use klog::repair::Method;
 use klog::types::TopicPartition;
 
+use crate::damage::repair;
 use crate::support::engine::{Home, fill, t0};
 
 /// Three closed or active segments with ten batches of one record each, after a clean shutdown.
@@ -127,7 +129,7 @@ middle removed    | fails   | fails   | 20/30   | 10/10   | 20/30   | 20/30   | 
 last removed      | fails   | fails   | 20/30   | 20/20   | 20/20   | 20/20   | fails
 oldest removed    | 20/30   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30   | 20/30
 oldest of table   | fails   | fails   | 20/30   | 0/0     | 20/30   | 20/30   | fails
-folder removed    | fails   | fails   | 0/30    | 0/30    | no log  | no log  | fails
+folder removed    | fails   | fails   | 0/30    | 0/0     | no log  | no log  | fails
 ";
 
 #[test]
@@ -146,4 +148,42 @@ fn each_damage_has_its_result_under_each_policy() {
         }
     }
     assert!(wrong.is_empty(), "these rows differ:\n{wrong}");
+}
+
+/// The high watermark of `t-0` after an append, in an open that does not name it a replica.
+fn high_watermark_after_append(home: &Home) -> (i64, i64) {
+    let manager = home.open();
+    fill(&t0(&manager), 1);
+    let found = (t0(&manager).high_watermark().0, t0(&manager).end_offset().0);
+    manager.close().unwrap();
+    found
+}
+
+#[test]
+fn a_replica_that_loses_its_directory_starts_again_as_a_replica() {
+    for method in [Method::ByLog, Method::Truncate] {
+        let home = written("delete", true);
+        let listed = fs::read(home.dir.join("klog.replica-checkpoint")).unwrap();
+        assert_eq!(listed, include_bytes!("../data/klog-v0.replica-checkpoint"));
+        damage(&home, "folder removed");
+        for _ in 0..2 {
+            let manager = home.open();
+            assert_eq!(outcome(&manager), "fails");
+            manager.close().unwrap();
+        }
+        repair(&home, method);
+        assert_eq!(high_watermark_after_append(&home), (0, 1));
+        assert_eq!(high_watermark_after_append(&home), (0, 2));
+    }
+}
+
+#[test]
+fn a_replica_that_loses_its_properties_stays_one_until_it_is_released() {
+    let home = written("delete", true);
+    fs::remove_file(home.dir.join("t-0/klog.properties")).unwrap();
+    assert_eq!(high_watermark_after_append(&home), (0, 31));
+    let manager = home.open();
+    manager.release_high_watermark(&t0(&manager)).unwrap();
+    manager.abandon();
+    assert_eq!(high_watermark_after_append(&home), (32, 32));
 }

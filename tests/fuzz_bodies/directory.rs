@@ -118,9 +118,10 @@ fn file(choices: &mut Choices<'_>) -> (PathBuf, Vec<u8>) {
                 "recovery-point-offset-checkpoint",
                 "log-start-offset-checkpoint",
                 "meta.properties",
+                "klog.replica-checkpoint",
             ];
             (
-                format!("{DIR}/{}", name[choices.below(3)]).into(),
+                format!("{DIR}/{}", name[choices.below(4)]).into(),
                 choices.long_bytes().to_vec(),
             )
         }

@@ -251,6 +251,7 @@ pub(super) fn name_in_dir(path: &Path, entry: &DirEntry, report: &mut Report) {
                 journal::USED_FILE,
                 dir_limit::FILE,
                 crate::format::siblings::FILE,
+                checkpoint::REPLICA_FILE,
                 store_file::FILE,
                 store_file::OWNER_LOCK,
                 store_file::SOCKET,

@@ -214,7 +214,7 @@ impl Log {
     #[doc(hidden)]
     #[must_use]
     pub fn is_watermark_manual(&self) -> bool {
-        self.writer.lock().is_watermark_manual()
+        self.published.is_watermark_manual()
     }
 
     /// Sets the high watermark to `to`, clamped between the log start and end offsets, and returns it. Fails with INVALID_ARGUMENT
@@ -243,7 +243,7 @@ impl Log {
     fn lock_manual_watermark(&self) -> Result<WriterGuard<'_>> {
         let writer = self.writer.lock();
         self.local.check_changeable()?;
-        if writer.is_watermark_manual() {
+        if self.is_watermark_manual() {
             return Ok(writer);
         }
         Err(Error::invalid_argument(format!(

@@ -19,11 +19,11 @@ mod watch;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
 use arc_swap::{ArcSwap, Guard};
 
-use super::load::{LoadOptions, Loaded};
+use super::load::{HighWatermark, LoadOptions, Loaded};
 use super::local::LocalLog;
 use super::segments::SegmentList;
 use crate::error::{Error, Result};
@@ -76,6 +76,8 @@ pub(crate) struct Published {
     /// The highest recovery point that may be checkpointed from the start of a truncation until the writer history has its gap. A recovery
     /// point after the last batch would otherwise prove a loss.
     truncation_limit: AtomicI64,
+    /// Whether the application sets the high watermark. Otherwise it follows the log end offset, because klog is the only replica.
+    is_watermark_manual: AtomicBool,
     /// The checkpointed high watermark. It is kept from loading until the application chooses whether the high watermark is manual.
     loaded_watermark: Mutex<Option<LoadedWatermark>>,
     /// The corruption that makes a read-only log end early, if there is any.
@@ -111,6 +113,9 @@ impl Published {
             recovered_below: AtomicI64::new(loaded.recovered_below.0),
             checkpoint_limit: AtomicI64::new(options.recovery_point.0),
             truncation_limit: AtomicI64::new(Offset::MAX.0),
+            is_watermark_manual: AtomicBool::new(
+                options.high_watermark != HighWatermark::FollowsEnd,
+            ),
             loaded_watermark: Mutex::default(),
             blocked: Mutex::default(),
             waits: Arc::default(),
@@ -267,6 +272,16 @@ impl Published {
     pub(super) fn limit_checkpoint(&self) {
         self.checkpoint_limit
             .store(self.stored_recovery_point().0, SeqCst);
+    }
+
+    #[inline]
+    pub(crate) fn is_watermark_manual(&self) -> bool {
+        self.is_watermark_manual.load(SeqCst)
+    }
+
+    /// The caller holds the writer lock.
+    pub(super) fn set_watermark_manual(&self, is_manual: bool) {
+        self.is_watermark_manual.store(is_manual, SeqCst);
     }
 
     /// Remembers the checkpointed high watermark after loading, in case the application opens the log with a manual high watermark.

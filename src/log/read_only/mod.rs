@@ -691,7 +691,7 @@ impl Refresher {
         self.published
             .mirror_recovery_point(stored.recovery_point.min(end).max(start));
         match stored.high_watermark {
-            Some(offset) if writer.is_watermark_manual() => {
+            Some(offset) if self.published.is_watermark_manual() => {
                 writer.set_high_watermark(offset);
             }
             // The high watermark follows the log end offset, or has no checkpoint. Publish the present state to readers.

@@ -159,7 +159,6 @@ impl Refresher {
         // Forget when the directory was listed, so that the next attempt to refresh lists it again.
         seen.listed = Listed::NEVER;
         let dir = place.map_or_else(|| self.local.dir(), |place| place.dir.as_path().into());
-        let is_watermark_manual = self.writer.lock().is_watermark_manual();
         let options = LoadOptions {
             // The owner may be writing, so the end of the log must be checked as after a crash.
             shutdown: Shutdown::Unclean,
@@ -167,7 +166,7 @@ impl Refresher {
             log_start: seen.stored.log_start,
             config: Arc::clone(&self.local.config()),
             producer_expiration_ms: self.producer_expiration_ms,
-            high_watermark: if is_watermark_manual {
+            high_watermark: if self.published.is_watermark_manual() {
                 HighWatermark::SetByCaller(seen.stored.high_watermark)
             } else {
                 HighWatermark::FollowsEnd

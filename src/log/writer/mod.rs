@@ -81,8 +81,6 @@ struct State {
     /// The log end offset.
     end: Offset,
     high_watermark: Offset,
-    /// Whether the application sets the high watermark. Otherwise it follows the log end offset, because klog is the only replica.
-    is_watermark_manual: bool,
     /// The producer state and its snapshot files.
     producers: ProducerLog,
     /// The transactions whose first batches may have been deleted. The last stable offset depends on where they now begin.
@@ -135,7 +133,6 @@ impl State {
             active: loaded.writer,
             end,
             high_watermark,
-            is_watermark_manual: options.high_watermark != HighWatermark::FollowsEnd,
             producers: loaded.producers,
             partly_deleted: PartlyDeleted::new(end),
             epochs: loaded.epochs,
@@ -396,7 +393,7 @@ impl WriterGuard<'_> {
     /// (tests/spec/log.md 1.2, 3.4 (13)).
     pub(super) fn publish_end(&mut self, end: Offset) {
         self.state.end = end;
-        if !self.state.is_watermark_manual || self.state.high_watermark > end {
+        if !self.published.is_watermark_manual() || self.state.high_watermark > end {
             self.state.set_high_watermark(end);
         }
         self.publish();
@@ -411,15 +408,11 @@ impl WriterGuard<'_> {
         }
     }
 
-    pub(super) fn is_watermark_manual(&self) -> bool {
-        self.state.is_watermark_manual
-    }
-
     /// Lets the application set the high watermark from now on. It starts at the value that a checkpoint would store now. For a log that
     /// is unused since it was loaded, that is the value from the checkpoint file, which may be below the log end offset.
     pub(super) fn make_watermark_manual(&mut self) {
-        if !self.state.is_watermark_manual {
-            self.state.is_watermark_manual = true;
+        if !self.published.is_watermark_manual() {
+            self.published.set_watermark_manual(true);
             self.set_high_watermark(self.published.stored_high_watermark());
             // From now on, checkpoints store the published high watermark, not the value that was loaded.
             self.published.forget_loaded_watermark();
@@ -428,7 +421,7 @@ impl WriterGuard<'_> {
 
     /// Makes the high watermark follow the log end offset.
     pub(super) fn make_watermark_follow(&mut self) {
-        self.state.is_watermark_manual = false;
+        self.published.set_watermark_manual(false);
         self.publish_high_watermark(self.state.end);
     }
 
@@ -548,7 +541,6 @@ impl WriterGuard<'_> {
         // A truncation may have left the log end offset beyond the last batch. Offsets that were once assigned must not be reused.
         next.end = next.end.max(state.end);
         next.high_watermark = state.high_watermark;
-        next.is_watermark_manual = state.is_watermark_manual;
         next.has_writer_entry = state.has_writer_entry;
         // The next append must roll if either the copy or the original has an unrecorded gap.
         next.has_unrecorded_gap |= state.has_unrecorded_gap;

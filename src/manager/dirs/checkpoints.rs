@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-use super::{Dirs, LogDir};
+use super::{Dirs, LogDir, ReplicaList};
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{
@@ -41,6 +41,7 @@ pub(in crate::manager) enum Limit {
 #[derive(Debug, Default)]
 pub(super) struct Listed {
     logs: SortedMap<TopicPartition, Weak<Log>>,
+    replicas: ReplicaList,
     is_closed: bool,
 }
 
@@ -214,11 +215,20 @@ impl LogDir {
         &self.checkpoints
     }
 
+    pub(crate) fn lists_replica(&self, partition: &TopicPartition) -> bool {
+        self.checkpointing.lock().replicas.contains(partition)
+    }
+
+    pub(crate) fn unlist_replica(&self, partition: &TopicPartition) -> Result<()> {
+        self.checkpointing.lock().replicas.remove(self, partition)
+    }
+
     pub(crate) fn read_checkpoints(
         &mut self,
         fs: &dyn FileSystem,
         report: &mut Report,
     ) -> Result<()> {
+        self.checkpointing.get_mut().replicas = ReplicaList::read(fs, &self.path)?;
         self.checkpoints = Checkpoints::read(fs, &self.path, |name, problem| {
             if name == LOG_START_FILE {
                 self.health.set_lost_log_starts(true);
@@ -286,7 +296,7 @@ impl Dirs {
     ) -> Result<()> {
         let mut listed = dir.checkpointing.lock();
         let offsets = self.collect(dir, &mut listed, logs)?;
-        self.write(dir, offsets, |_, _| Ok(Some(urgency)))
+        self.write(dir, &mut listed, offsets, |_, _| Ok(Some(urgency)))
     }
 
     /// Checkpoints the offsets of `log` within `limit`, and then runs `change`, which moves its start or end. A file whose
@@ -329,7 +339,7 @@ impl Dirs {
             for (log, limit) in limits {
                 offsets.add(log, *limit);
             }
-            self.write(dir, offsets, |name, wanted| {
+            self.write(dir, &mut listed, offsets, |name, wanted| {
                 let is_affected = is_truncation || name == LOG_START_FILE;
                 let is_needed = is_affected && !dir.has_safe_entries(name, wanted, limits)?;
                 Ok(is_needed.then_some(Urgency::Now))
@@ -381,7 +391,7 @@ impl Dirs {
 
     fn write_starts(&self, dir: &LogDir, listed: &mut Listed, logs: &[Arc<Log>]) -> Result<()> {
         let offsets = self.collect(dir, listed, logs)?;
-        let written = self.write(dir, offsets, |name, _| {
+        let written = self.write(dir, listed, offsets, |name, _| {
             Ok((name == LOG_START_FILE).then_some(Urgency::BeforeAppend))
         });
         written.map_err(|e| dir.record_error(e))
@@ -411,6 +421,7 @@ impl Dirs {
     fn write(
         &self,
         dir: &LogDir,
+        listed: &mut Listed,
         offsets: Checkpoints,
         urgency: impl Fn(&'static str, &Offsets) -> Result<Option<Urgency>>,
     ) -> Result<()> {
@@ -421,6 +432,10 @@ impl Dirs {
             let Some(urgency) = urgency(name, &offsets)? else {
                 continue;
             };
+            if name == RECOVERY_POINT_FILE {
+                let logs = listed.current(dir);
+                listed.replicas.update(dir, &logs, &failed)?;
+            }
             let mut all = kept.clone();
             all.retain(|partition, _| failed.contains(partition));
             all.extend(offsets);

@@ -13,6 +13,7 @@ mod move_intent;
 mod offline;
 mod open;
 mod outdated;
+mod replica_list;
 mod siblings;
 
 use std::path::{Path, PathBuf};
@@ -56,6 +57,7 @@ use offline::Unserved;
 pub use open::MissingDir;
 pub(crate) use open::{check_restored, count_files, read_incomplete};
 pub(super) use open::{ensure_any_online, open_dirs};
+pub(crate) use replica_list::ReplicaList;
 pub use siblings::check_mounted;
 pub(crate) use siblings::{empty_mount_points, introduce_siblings};
 

@@ -47,7 +47,7 @@ impl Plan<'_> {
     }
 
     /// Returns the lost logs of `dir` that must fail. Gives one whose loss is accepted an empty directory, in which loading then keeps its
-    /// log end offset. `dirs` are the online directories.
+    /// log end offset, or truncates a replica. `dirs` are the online directories.
     fn check_lost_logs(
         &self,
         dir: &LogDir,
@@ -56,7 +56,7 @@ impl Plan<'_> {
         report: &mut Report,
     ) -> Result<Vec<FailedLog>> {
         let (options, fs) = (self.options, &*self.options.fs);
-        let is_replica = options.high_watermarks == HighWatermarks::FromCheckpoint;
+        let are_replicas = options.high_watermarks == HighWatermarks::FromCheckpoint;
         let mut failed = Vec::new();
         for partition in lost_logs(fs, dirs, dir.path())? {
             let path = dir.partition_path(&partition);
@@ -70,7 +70,7 @@ impl Plan<'_> {
                 stated => Policy::of(
                     stated,
                     options.config.log_config(&partition.topic),
-                    is_replica,
+                    are_replicas || dir.lists_replica(&partition),
                 ),
             };
             let end = dir.checkpoints().stored(&partition).recovery_point;
@@ -97,7 +97,7 @@ impl Plan<'_> {
                 });
                 continue;
             }
-            if verdict == Verdict::Salvage && options.access == Access::Own {
+            if verdict != Verdict::Warn && options.access == Access::Own {
                 recreate_lost_log(fs, dir.path(), &partition)?;
                 let mut unchanged = dir.checkpoints().recovery_points().clone();
                 accept_missing_logs(fs, dir.path(), &mut unchanged, &|log| *log == partition)?;

@@ -155,6 +155,9 @@ pub(super) fn read_topics(
     let current = || jobs.iter().filter(|job| job.role == Role::Current);
     for job in current() {
         topics.read(fs, &job.partition, &job.path);
+        if dirs[job.dir].lists_replica(&job.partition) {
+            topics.take_listed_replica(&job.partition);
+        }
     }
     let mut seen = HashSet::new();
     let problems = current().filter_map(|job| Some((job, topics.problem(&job.partition)?)));

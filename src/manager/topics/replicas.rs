@@ -78,6 +78,11 @@ impl Topics {
             }
         }
         log.make_watermark_follow();
-        Ok(())
+        drop(topics);
+        // A log without a file has its mark only in the directory's list.
+        match self.dirs.of(log) {
+            Some(dir) => dir.unlist_replica(log.partition()),
+            None => Ok(()),
+        }
     }
 }

@@ -301,6 +301,16 @@ impl StoredTopics {
             .is_some_and(|(_, member)| member.is_replica)
     }
 
+    /// Marks a partition that its directory lists as a replica, unless it has its own file, which decides.
+    pub(crate) fn take_listed_replica(&mut self, partition: &TopicPartition) {
+        let lacks_file = self.member(partition).is_some_and(|(_, member)| {
+            member.log_id.is_none() || matches!(member.file, FileState::Unreadable(_))
+        });
+        if lacks_file {
+            self.set_replica(partition, true);
+        }
+    }
+
     /// No file is created or mended for this, but the next one that is written has it.
     pub(super) fn set_replica(&mut self, partition: &TopicPartition, is_replica: bool) {
         let Some(topic) = self.get_mut(&partition.topic) else {

@@ -1,0 +1,71 @@
+//! Lists the replicas of a log directory, so that one which loses its `klog.properties`, or its whole directory, stays a replica.
+//!
+//! The list counts only for such a log. It is written before the recovery points, which are the evidence of a lost directory.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::LogDir;
+use crate::error::{ErrorKind, Result};
+use crate::format::checkpoint::{self, Offsets, REPLICA_FILE};
+use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
+use crate::log::{Log, Urgency};
+use crate::types::{Offset, TopicPartition};
+
+/// The content of the file.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicaList(Offsets);
+
+impl ReplicaList {
+    /// A malformed file lists nothing.
+    pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Self> {
+        let path = dir.join(REPLICA_FILE);
+        let listed = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)?;
+        Ok(Self(listed.and_then(Result::ok).unwrap_or_default()))
+    }
+
+    pub(crate) fn contains(&self, partition: &TopicPartition) -> bool {
+        self.0.contains_key(partition)
+    }
+
+    /// Lists the replicas among `logs`, and keeps the entries of the logs that have `failed` to load. A lack of space or descriptors
+    /// leaves that to the next checkpoint.
+    pub(super) fn update(
+        &mut self,
+        dir: &LogDir,
+        logs: &[Arc<Log>],
+        failed: &[TopicPartition],
+    ) -> Result<()> {
+        let mut wanted = self.0.clone();
+        wanted.retain(|partition, _| failed.contains(partition));
+        for log in logs {
+            if log.is_watermark_manual()
+                && !log.config().rules.follows_kafka
+                && *log.partition().topic != *OFFSETS_TOPIC
+            {
+                wanted.insert(log.partition().clone(), Offset::ZERO);
+            }
+        }
+        match self.store(dir, wanted) {
+            Err(e) if e.lacks_space() || e.kind() == ErrorKind::NoFiles => Ok(()),
+            stored => stored,
+        }
+    }
+
+    pub(super) fn remove(&mut self, dir: &LogDir, partition: &TopicPartition) -> Result<()> {
+        let mut wanted = self.0.clone();
+        wanted.remove(partition);
+        self.store(dir, wanted)
+    }
+
+    fn store(&mut self, dir: &LogDir, wanted: Offsets) -> Result<()> {
+        if wanted != self.0 {
+            let (fs, content) = (dir.context.fs(), checkpoint::write(&wanted));
+            dir.health
+                .write_checkpoint(fs, REPLICA_FILE, content, Urgency::Now)?;
+            self.0 = wanted;
+        }
+        Ok(())
+    }
+}
