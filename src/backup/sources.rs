@@ -139,7 +139,8 @@ impl<'a> Sources<'a> {
             .iter()
             .map(|dir| Owner::of(&**base, dir))
             .collect::<Result<_>>()?;
-        let (completed, findings) = crate::log::with_writes_completed(base, dirs)?;
+        let policy = crate::log::verdict::Policy::of_journal(&config.broker);
+        let (completed, findings) = crate::log::with_writes_completed(base, dirs, policy)?;
         let (mut differences, mut unlisted) = (Vec::new(), HashSet::new());
         for dir in dirs {
             let is_live = || completed.is_locked(&dir.join(".lock"));

@@ -16,6 +16,7 @@ use crate::io::{
     EntryKind, FileLock, FileSystem, PoolOptions, PooledFs, create_dir_all, exists,
     remove_file_if_exists, replace_file,
 };
+use crate::log::verdict::Policy;
 use crate::manager::{read_incomplete, remove_tree};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::TopicPartition;
@@ -55,7 +56,7 @@ impl Target {
         let fs: Arc<dyn FileSystem> =
             Arc::new(PooledFs::with_options(Arc::clone(base), 8, options));
         // A later replay would write to the logs that this copy replaces.
-        crate::log::complete_writes(&*fs, path, false)?;
+        crate::log::complete_writes(&*fs, path, Policy::Salvage)?;
         let has_marker = exists(&*fs, &path.join(marker::FILE))?;
         let (mut logs, mut unclean) = (SortedSet::new(), SortedSet::new());
         let scratch = format!(".{:032}-delete", 0);

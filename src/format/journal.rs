@@ -260,9 +260,10 @@ impl<'a> Content<'a> {
         entries.map_while(|((found, parts), expected)| (*found == expected).then_some(&parts[..]))
     }
 
-    /// How many entries follow a missing one, from `from` on. Each entry is synced before the next, so no crash leaves any.
-    pub(crate) fn after_gap(&self, from: u64) -> usize {
-        self.entries.range(from..).count() - self.run(from).count()
+    /// The entries that follow a missing one, from `from` on. Each entry is synced before the next, so no crash leaves any.
+    pub(crate) fn after_gap(&self, from: u64) -> impl Iterator<Item = &[Part<'a>]> {
+        let entries = self.entries.range(from..).map(|(_, parts)| &parts[..]);
+        entries.skip(self.run(from).count())
     }
 }
 
@@ -302,7 +303,10 @@ mod tests {
             content.run(content.first).collect::<Vec<_>>(),
             [&[part("t-0")]; 4]
         );
-        assert_eq!((content.after_gap(5), content.after_gap(3)), (0, 4));
+        assert_eq!(
+            (content.after_gap(5).count(), content.after_gap(3).count()),
+            (0, 4)
+        );
     }
 
     #[test]

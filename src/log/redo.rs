@@ -17,22 +17,26 @@
 //! - A different intact batch is at the part's position.
 //! - The part no longer fits: its offsets belong to another segment, or writing it would leave a hole in the file.
 //! - The log also lacks a part of an earlier entry that was skipped.
+//!
+//! A corrupt journal may hide the writes of any log, so the whole directory gets the verdict (`verdict.rs`).
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::load::list_segment_files;
+use super::verdict::{CURES, Damage, Policy, Verdict};
 use super::{Finding, FindingKind, identity};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{BatchHeader, SIZE_AT};
+use crate::format::checkpoint::{self, Offsets, RECOVERY_POINT_FILE};
 use crate::format::commit_identity::{CommitIdentity, LogIdentity};
 use crate::format::journal::{Content, FILE, FILE_BYTES_MAX, LOCK_FILE, Part, REJECTED_FILE};
 use crate::format::names::{FileState, SegmentFileKind};
 use crate::format::{marker, partition_metadata};
 use crate::io::{
     File, FileSystem, OpenMode, Patch, Patches, ReadOnlyFs, SMALL_FILE_BYTES_MAX, exists,
-    read_parsed,
+    read_parsed, replace_file,
 };
 use crate::segment::{BatchReader, Consumer, path_of};
 use crate::sorted::{SortedMap, SortedSet};
@@ -45,6 +49,10 @@ pub(crate) struct Redo {
     files: SortedMap<PathBuf, SegmentWrites>,
     /// The findings about completed and ignored entries.
     findings: Vec<Finding>,
+    /// What is wrong with the journal, if no crash explains it.
+    corruption: Option<String>,
+    /// The end of the last intact entry after a corrupt one, for each log that lacks such an entry.
+    lost_ends: Offsets,
 }
 
 /// The accepted parts of one segment file.
@@ -95,7 +103,7 @@ impl Redo {
             None => return Ok(None),
             Some(Ok(planned)) => planned?,
             Some(Err(e)) if e.kind() == ErrorKind::CorruptState => {
-                redo.reject(dir, None, &format!("{FILE} is ignored: {e}"));
+                redo.reject_as_corrupt(dir, format!("{FILE} is ignored: {e}"));
             }
             Some(Err(e)) => return Err(e.in_file(&path)),
         }
@@ -164,21 +172,47 @@ impl Redo {
             );
             self.note(FindingKind::Recovered, dir, Some(part), text);
         }
-        // `after_gap` counts the valid entries that follow an unreadable one. A crash can tear only the last entry, so a count above 0
+        // `after_gap` yields the valid entries that follow an unreadable one. A crash can tear only the last entry, so a count above 0
         // proves that the journal is corrupt.
-        match content.after_gap(content.first) {
+        match content.after_gap(content.first).count() {
             0 if content.has_invalid => {
                 let text = format!("the last entry of {FILE} is torn or corrupt, and is ignored");
                 self.note(FindingKind::Recovered, dir, None, text);
             }
             0 => {}
-            later => self.reject(
-                dir,
-                None,
-                &format!(
+            later => {
+                let text = format!(
                     "an entry of {FILE} is corrupt, so it and the {later} after it are ignored"
-                ),
-            ),
+                );
+                self.reject_as_corrupt(dir, text);
+                if !had_other_owner {
+                    self.find_lost_ends(fs, dir, content)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn find_lost_ends(
+        &mut self,
+        fs: &dyn FileSystem,
+        dir: &Path,
+        content: &Content<'_>,
+    ) -> Result<()> {
+        let mut logs = SortedMap::<&str, Option<LogState>>::new();
+        for part in content.after_gap(content.first).flatten() {
+            let log_dir = dir.join(part.dir);
+            let read = || LogState::read(fs, &log_dir, part.offsets.start);
+            if let Some(log) = logs.entry(part.dir).or_try_insert_with(read)?
+                && let Some(partition) = part.partition()
+                && log.is_same_log(part)
+                && matches!(
+                    log.presence(fs, &log_dir, part)?,
+                    Presence::Missing | Presence::Conflict
+                )
+            {
+                self.lost_ends.insert(partition, part.offsets.end);
+            }
         }
         Ok(())
     }
@@ -213,6 +247,44 @@ impl Redo {
             "{what}; the logs may lack these writes or parts of them, and recovery keeps the journal as {REJECTED_FILE}"
         );
         self.note(FindingKind::Ignored, dir, part, text);
+    }
+
+    fn reject_as_corrupt(&mut self, dir: &Path, what: String) {
+        self.reject(dir, None, &what);
+        self.corruption = Some(what);
+    }
+
+    /// Fails if the journal is corrupt, unless the `policy` accepts that.
+    fn check_intact(&self, dir: &Path, policy: Policy) -> Result<()> {
+        match &self.corruption {
+            Some(what) if policy.verdict(Damage::Corrupt) == Verdict::Fail => {
+                let text = format!("{what}, and any log may lack synced writes; {CURES}");
+                Err(Error::new(ErrorKind::CorruptState, text).in_file(&dir.join(FILE)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Raises the recovery points to the ends that the logs have lost. Loading then finds these losses, and gives out no offset again.
+    fn store_lost_ends(&mut self, fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+        if self.lost_ends.is_empty() {
+            return Ok(());
+        }
+        let path = dir.join(RECOVERY_POINT_FILE);
+        let stored = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)?;
+        let mut points = stored.and_then(Result::ok).unwrap_or_default();
+        for (partition, end) in std::mem::take(&mut self.lost_ends) {
+            let point = points.entry(partition.clone()).or_default();
+            *point = end.max(*point);
+            self.findings.push(Finding {
+                kind: FindingKind::Ignored,
+                dir: dir.to_path_buf(),
+                partition: Some(partition),
+                status: Some(ErrorKind::CorruptState),
+                text: format!("the ignored entries of {FILE} had records below offset {end}"),
+            });
+        }
+        replace_file(fs, &path, &checkpoint::write(&points))
     }
 
     /// Adds a remedy to `error` if the replay has failed because the disk is full.
@@ -305,10 +377,6 @@ impl LogState {
         if file.read_at(&mut on_disk, part.position)? == on_disk.len() && on_disk == part.bytes {
             return Ok(Presence::Present);
         }
-        // `part.identity` identifies the log and its records at the time of the write. Check that this is still the same log, and that no
-        // offset below `end` was reused since.
-        let is_same_log = CommitIdentity::parse(part.identity)
-            .is_some_and(|then| then.valid_below(&self.identity, end) == Some(end));
         // The part must continue the previous accepted part, or start within the file or at its end.
         let leaves_no_hole =
             self.accepted == (part.segment, part.position) || file.len()? >= part.position;
@@ -321,11 +389,18 @@ impl LogState {
             }
             _ => false,
         };
-        if is_same_log && leaves_no_hole && !self.is_blocked && !is_overwritten {
+        if self.is_same_log(part) && leaves_no_hole && !self.is_blocked && !is_overwritten {
             Ok(Presence::Missing)
         } else {
             Ok(Presence::Conflict)
         }
+    }
+
+    /// Whether this is still the log to which `part` was written, and no offset below its end was reused since.
+    fn is_same_log(&self, part: &Part<'_>) -> bool {
+        let end = part.offsets.end;
+        CommitIdentity::parse(part.identity)
+            .is_some_and(|then| then.valid_below(&self.identity, end) == Some(end))
     }
 
     /// Whether `position` is inside an intact batch of the segment at `base`. Each segment is scanned at most once.
@@ -377,12 +452,12 @@ fn check_not_dangling(fs: &dyn FileSystem, path: &Path) -> Result<()> {
 
 /// Completes the atomic writes in a directory that the caller has locked, and removes the journal. An interrupted call can be repeated.
 ///
-/// If entries are skipped, acknowledged writes may be lost. The journal is then renamed instead of removed. With `is_strict`, the call
-/// fails in that case, and changes nothing.
+/// If entries are skipped, acknowledged writes may be lost. The journal is then renamed instead of removed. If the `policy` does not
+/// accept that, the call fails and changes nothing.
 pub(crate) fn complete_writes(
     fs: &dyn FileSystem,
     dir: &Path,
-    is_strict: bool,
+    policy: Policy,
 ) -> Result<Vec<Finding>> {
     let path = dir.join(FILE);
     if !exists(fs, &path)? {
@@ -391,9 +466,11 @@ pub(crate) fn complete_writes(
     // A killed process may not have synced its last entry. The entry must be durable before any of its parts is, or another crash could
     // leave only some of the parts. `drop_cache` syncs the file before it drops the cached pages.
     fs.open(&path, OpenMode::ReadWrite)?.drop_cache()?;
-    let redo = Redo::read(fs, dir)?.unwrap_or_default();
-    let rejection = redo.rejections().next();
-    if is_strict && let Some(Finding { text, .. }) = rejection {
+    let mut redo = Redo::read(fs, dir)?.unwrap_or_default();
+    redo.check_intact(dir, policy)?;
+    if policy == Policy::Fail
+        && let Some(Finding { text, .. }) = redo.rejections().next()
+    {
         let text = format!(
             "{text}; nothing is changed because klog.on.corruption=fail; run `klog recover` to accept this"
         );
@@ -409,8 +486,11 @@ pub(crate) fn complete_writes(
             .and_then(|()| file.sync());
         written.map_err(|e| redo.explain(e))?;
     }
+    if policy == Policy::Salvage {
+        redo.store_lost_ends(fs, dir)?;
+    }
     crate::io::remove_file_if_exists(fs, &dir.join(LOCK_FILE))?;
-    if rejection.is_some() {
+    if redo.rejections().next().is_some() {
         fs.rename(&path, &dir.join(REJECTED_FILE))?;
     } else {
         fs.remove_file(&path)?;
@@ -420,10 +500,11 @@ pub(crate) fn complete_writes(
 }
 
 /// Returns a file system for reading in which the atomic writes of crashed owners appear complete, although nothing is written.
-/// Also returns the findings that a replay would report.
+/// Also returns the findings that a replay would report. Fails if a journal is corrupt, unless the `policy` accepts that.
 pub(crate) fn with_writes_completed(
     fs: &Arc<dyn FileSystem>,
     dirs: &[PathBuf],
+    policy: Policy,
 ) -> Result<(Arc<dyn FileSystem>, Vec<Finding>)> {
     let mut all = Vec::new();
     let mut findings = Vec::new();
@@ -435,6 +516,7 @@ pub(crate) fn with_writes_completed(
         let Some((redo, stat)) = read_if_idle(&**fs, dir)? else {
             continue;
         };
+        redo.check_intact(dir, policy)?;
         findings.extend(redo.findings);
         for (path, writes) in redo.files.into_iter().filter(|(_, file)| file.lacks_any) {
             all.push(Arc::new(Patches {

@@ -3,7 +3,7 @@
 //! The rule: if the files prove that synced records are missing or corrupt, the log is not served until somebody accepts the loss. What a
 //! crash alone can cause never needs that.
 
-use crate::config::{LogConfig, OnCorruption};
+use crate::config::{BrokerConfig, LogConfig, OnCorruption};
 
 /// What the files of a log show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +57,18 @@ impl Policy {
             Some(OnCorruption::Salvage) if is_replica => Self::Refetch,
             Some(OnCorruption::Salvage) => Self::Salvage,
             None if config.rules.follows_kafka || config.deletion.is_brokers => Self::Kafka,
+            None => Self::FailIfProven,
+        }
+    }
+
+    /// The policy for the journal of a directory.
+    pub(crate) fn of_journal(config: &BrokerConfig) -> Self {
+        match config.stated_on_corruption() {
+            Some(OnCorruption::Truncate) => Self::Kafka,
+            Some(OnCorruption::Fail) => Self::Fail,
+            Some(OnCorruption::Salvage) => Self::Salvage,
+            None if config.is_stores() => Self::Fail,
+            None if config.follows_kafka => Self::Kafka,
             None => Self::FailIfProven,
         }
     }

@@ -86,7 +86,6 @@ pub(crate) use dirs::{
     count_files, empty_mount_points, has_moved, introduce_siblings, missing_logs, read_incomplete,
     read_stored_limit, recreate_lost_log, remove_tree,
 };
-#[doc(hidden)]
 pub use dirs::{check_mounted, lost_logs};
 pub(crate) use for_store::needed::Standing;
 pub(crate) use for_store::notes::Noted;
@@ -289,7 +288,9 @@ impl Manager {
     pub(crate) fn open_with(mut options: ManagerOptions, custody: Custody) -> Result<Self> {
         let mut report = Report::default();
         if options.access == Access::ReadOnly {
-            let (fs, findings) = crate::log::with_writes_completed(&options.fs, &options.dirs)?;
+            let policy = crate::log::verdict::Policy::of_journal(&options.config.broker);
+            let (fs, findings) =
+                crate::log::with_writes_completed(&options.fs, &options.dirs, policy)?;
             options.fs = fs;
             report.extend(findings);
         }

@@ -14,18 +14,19 @@ use crate::inspect::{Selection, read_offsets};
 use crate::io::{FileSystem, OverlayFs, remove_file_if_exists, replace_file};
 use crate::log::manifest_file::{Evidence, accept_losses, lost_segments};
 use crate::log::verdict::Policy;
-use crate::log::{Salvage, Shutdown, open_all, truncate_at_loss};
+use crate::log::{Finding, Salvage, Shutdown, open_all, truncate_at_loss};
 use crate::manager::{
     BrokerView, ReplicaList, StoredTopics, accept_missing_logs, lost_logs, recreate_lost_log,
 };
 use crate::sorted::SortedSet;
 use crate::types::{Offset, TopicPartition};
 
-/// Prepares the `selection`, which has one directory. In a dry run `overlay` is `fs`.
+/// Prepares the `selection`, which has one directory, after the replay of its `journal`. In a dry run `overlay` is `fs`.
 pub(super) fn prepare(
     fs: &Arc<dyn FileSystem>,
     selection: &Selection,
     verdict: &Verdict,
+    journal: &[Finding],
     config: &Resolved,
     method: Method,
     overlay: Option<&OverlayFs>,
@@ -34,6 +35,9 @@ pub(super) fn prepare(
     let mut points = read_offsets(&**fs, &dir.join(RECOVERY_POINT_FILE))?;
     let mut topics = StoredTopics::new(BrokerView::read(&**fs, &selection.dirs, &config.broker));
     let mut damaged = damaged_logs(&**fs, dir, verdict)?;
+    for rejection in journal.iter().filter(|found| found.status.is_some()) {
+        damaged.extend(rejection.partition.clone());
+    }
     let replicas = ReplicaList::read(&**fs, dir)?;
     let keeps_ends =
         method == Method::Salvage || method == Method::ByLog && !config.broker.follows_kafka;

@@ -117,6 +117,13 @@ pub enum Method {
 }
 
 impl Method {
+    fn journal_policy(self) -> Policy {
+        match self {
+            Self::Truncate => Policy::Kafka,
+            Self::Salvage | Self::ByLog => Policy::Salvage,
+        }
+    }
+
     /// The policy that accepts the losses of a log with this `config`.
     fn policy(self, config: &LogConfig, is_replica: bool) -> Policy {
         match (self, Policy::of(None, config, is_replica)) {
@@ -191,11 +198,12 @@ fn dry_run(
     let overlay = Arc::new(OverlayFs::new(crate::inspect::pooled(base)));
     let fs: Arc<dyn FileSystem> = Arc::clone(&overlay) as Arc<dyn FileSystem>;
     let was_clean = exists(&*fs, &dir.join(marker::FILE))?;
-    let completed = crate::log::complete_writes(&*fs, dir, false)?;
+    let completed = crate::log::complete_writes(&*fs, dir, method.journal_policy())?;
     let costs = accept::prepare(
         &fs,
         &Selection::in_dir(dir, only),
         &plan.verdict,
+        &completed,
         config,
         method,
         Some(&overlay),
@@ -263,11 +271,12 @@ pub fn apply_logs(
     let root = &absolute(dir)?;
     let guarded = guard::guarded(fs, root, &plan.changes, scratch);
     let was_clean = exists(&**fs, &root.join(marker::FILE))?;
-    crate::log::complete_writes(&**fs, root, false)?;
+    let completed = crate::log::complete_writes(&**fs, root, method.journal_policy())?;
     accept::prepare(
         &crate::inspect::pooled(&guarded),
         &Selection::in_dir(root, only),
         &plan.verdict,
+        &completed,
         config,
         method,
         None,

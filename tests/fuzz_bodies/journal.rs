@@ -40,17 +40,25 @@ pub(super) fn body(data: &[u8]) {
     put(&disk, &journal, &file);
     let before = get(&disk, &segment).unwrap();
     klog::inspect::verify::verify(&disk, DIR.as_ref(), None).unwrap();
-    for access in [Access::ReadOnly, Access::Own] {
+    for (access, salvages) in [
+        (Access::ReadOnly, false),
+        (Access::Own, false),
+        (Access::Own, true),
+    ] {
+        let mut config = ConfigSet::broker();
+        if salvages {
+            config.set("klog.on.corruption", "salvage").unwrap();
+        }
         let opened = Manager::open(ManagerOptions {
             fs: std::sync::Arc::new(disk.clone()),
             access,
-            ..ManagerOptions::new(
-                vec![DIR.into()],
-                ConfigSet::broker().resolve().unwrap().into(),
-            )
+            ..ManagerOptions::new(vec![DIR.into()], config.resolve().unwrap().into())
         });
         match opened {
             Ok(_) => assert_eq!(get(&disk, &journal).is_none(), access == Access::Own),
+            Err(e) if !salvages && e.message().contains("may lack synced writes") => {
+                assert_eq!(get(&disk, &journal).as_ref(), Some(&file));
+            }
             Err(e) => assert!(
                 e.kind() == ErrorKind::Unsupported || e.message().contains("has version"),
                 "{e:?}"

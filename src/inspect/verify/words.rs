@@ -60,7 +60,7 @@ pub(super) const PENDING: Words = Words {
 };
 pub(super) const REJECTED: Words = Words {
     cost: "the last atomic writes before a crash may be lost or incomplete",
-    mend: "`klog recover`; then check the ends of the logs, and remove klog.journal.rejected",
+    mend: "`klog repair --apply`; then check the ends of the logs, and remove klog.journal.rejected",
 };
 pub(super) const UNDECODABLE: Words = Words {
     cost: "reads of this batch fail; its checksum matches, so it was written this way",

@@ -38,6 +38,7 @@ use crate::io::{
     DirEntry, EntryKind, File, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists,
     read_parsed, remove_file_if_exists,
 };
+use crate::log::verdict::Policy;
 use crate::log::{DirHealth, Event, EventKind, Log, LogPlace, Outcome, Shutdown, Urgency};
 use crate::sorted::SortedMap;
 use crate::types::TopicPartition;
@@ -243,11 +244,16 @@ impl LogDir {
     }
 
     /// Replays the journal of a crashed owner. Must precede [`Self::take_marker`], because a marker shows another owner since.
-    pub(super) fn complete_writes(&self, is_strict: bool, report: &mut Report) -> Result<()> {
-        let complete = || crate::log::complete_writes(self.context.fs(), &self.path, is_strict);
-        self.context
-            .essential(complete)
-            .map(|findings| report.extend(findings))
+    pub(super) fn complete_writes(&mut self, policy: Policy, report: &mut Report) -> Result<()> {
+        let complete = || crate::log::complete_writes(self.context.fs(), &self.path, policy);
+        let findings = self.context.essential(complete)?;
+        let may_have_lost = findings.iter().any(|found| found.status.is_some());
+        report.extend(findings);
+        if may_have_lost {
+            // The recovery points may have been raised. The first read has reported any malformed file.
+            self.checkpoints = Checkpoints::read(self.context.fs(), &self.path, |_, _| {})?;
+        }
+        Ok(())
     }
 
     pub(super) fn id(&self) -> Option<Uuid> {

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use super::progress::{DirProgress, LogProgress};
-use crate::config::{OnCorruption, Purpose};
+use crate::config::Purpose;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::can_name;
 use crate::format::names::{DirKind, classify_dir};
 use crate::format::{incomplete, journal};
 use crate::io::{DirEntry, EntryKind, FileSystem};
+use crate::log::verdict::Policy;
 use crate::log::{FindingKind, LoadOptions, SpareThreads, check_link};
 use crate::manager::dirs::{Deletions, LogDir, load_options, read_incomplete};
 use crate::manager::registry::Registry;
@@ -89,12 +90,7 @@ impl Plan<'_> {
         }
         if options.access == Access::Own && entries.iter().any(|entry| entry.name == journal::FILE)
         {
-            let broker = &options.config.broker;
-            let is_strict = match broker.stated_on_corruption() {
-                Some(stated) => stated == OnCorruption::Fail,
-                None => broker.is_stores(),
-            };
-            dir.complete_writes(is_strict, report)?;
+            dir.complete_writes(Policy::of_journal(&options.config.broker), report)?;
         }
         let shutdown = dir.take_marker(fs)?;
         let progress = Arc::new(DirProgress::new(&options.fs, dir.path(), dir.checkpoints()));

@@ -63,7 +63,8 @@ impl World {
     }
 
     pub(super) fn explains_corruption(&self, log: Option<usize>, error: &Error) -> bool {
-        error.is_corrupt_data() && self.names_corruption(log, &format!("{error:?}"))
+        let is_journal = error.message().contains("may lack synced writes");
+        (error.is_corrupt_data() || is_journal) && self.names_corruption(log, &format!("{error:?}"))
     }
 
     /// Stops the owner and syncs the disk. Returns whether the shutdown was clean.
@@ -270,7 +271,13 @@ impl World {
         self.machine.boot(self.after_power_cut.take().unwrap());
         let volume = Path::new(VOLUMES[dir]);
         let is_flipped = self.flip_in(volume, "klog.journal", percent).is_some();
+        let known = self.corrupt_files.len();
+        if is_flipped {
+            self.corrupt_files.push("klog.journal".to_owned());
+            self.has_salvaged_journal |= self.has(super::script::Mode::Salvage);
+        }
         self.start()?;
+        self.corrupt_files.truncate(known);
         if is_flipped
             && self
                 .owner

@@ -130,7 +130,9 @@ impl World {
             if disk.stat(&dir.join(MANIFEST)).is_err() {
                 continue;
             }
-            let lost = lost_segments(disk, &dir, Evidence::Manifest).unwrap();
+            let mut lost = lost_segments(disk, &dir, Evidence::Manifest).unwrap();
+            // The writes of a corrupt journal are really lost.
+            lost.retain(|lost| !(lost.is_accepted && self.has_salvaged_journal));
             if !lost.is_empty() {
                 return Rule::NoFalseLoss.broken(format!("{} has lost {lost:?}", partition(log)));
             }

@@ -215,6 +215,7 @@ impl World {
         let quarantine =
             klog::FileSystem::stat(&self.machine.disk, &found.dir().join("klog-quarantine"));
         let may_be_unreported = salvages && self.running.inner_count > 0 && quarantine.is_ok();
+        let is_salvaged = is_reported("salvaged") || is_reported("the ignored entries");
         let model = self.model(log);
         // Salvage removes a transaction that may have lost its marker if no offset is free for a new one.
         for finding in report
@@ -237,7 +238,7 @@ impl World {
         }
         let corrupt = model.entries.iter().find(|(_, entry)| entry.is_corrupt);
         let gap = match corrupt {
-            _ if loss == Loss::Unsynced && (is_reported("salvaged") || may_be_unreported) => {
+            _ if loss == Loss::Unsynced && (is_salvaged || may_be_unreported) => {
                 // Salvage may put a marker into a gap that a truncation has left below the durable offset.
                 let mut durable = model.entries.range(..model.durable_below.unwrap_or(0));
                 Some(durable.next_back().map_or(0, |(offset, _)| offset + 1))

@@ -132,6 +132,8 @@ pub(super) struct World {
     /// What each group has passed.
     pub(super) consumed: [Ids; GROUPS.len()],
     pub(super) has_corrupt_offsets: bool,
+    /// Whether a corrupt journal was accepted, which keeps the offsets of its lost writes.
+    pub(super) has_salvaged_journal: bool,
     /// The files other than segments in which a bit has flipped, as the end of their paths.
     pub(super) corrupt_files: Vec<String>,
     pub(super) readers: Readers,
@@ -219,6 +221,7 @@ impl World {
             sent: BTreeMap::new(),
             consumed: Default::default(),
             has_corrupt_offsets: false,
+            has_salvaged_journal: false,
             corrupt_files: Vec::new(),
             readers: Readers::new(logs),
             consumers: Consumers::default(),

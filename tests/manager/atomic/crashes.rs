@@ -175,10 +175,51 @@ fn a_corrupt_entry_is_reported_and_not_applied() {
             &[("klog.on.corruption", "fail")],
         );
         assert_eq!(strict.is_err(), count == 1);
-        let manager = open(&disk);
+        let before = disk.files_below(Path::new("/d/a-0"));
+        for access in [Access::Own, Access::ReadOnly] {
+            let error = open_with(&disk.after_kill(), access, &[]).err();
+            assert_eq!(
+                error.is_some_and(|e| e.message().contains(words)),
+                count == 1
+            );
+        }
+        assert_eq!(disk.files_below(Path::new("/d/a-0")), before);
+        let manager = open_with(&disk, Access::Own, &[("klog.on.corruption", "truncate")]).unwrap();
         assert!(reports(&manager, words), "{:?}", manager.report());
         assert_eq!(processed(&manager), count);
         assert!(count == 2 || bytes(&disk, "/d/klog.journal.rejected") == journal);
+    }
+}
+
+#[test]
+fn accepting_a_corrupt_journal_gives_out_no_offset_of_an_intact_entry_again() {
+    for repairs in [false, true] {
+        let disk = crashed();
+        let mut journal = bytes(&disk, JOURNAL);
+        let is_entry = |at: &usize| journal[*at..at + 8] == journal[12..20];
+        let second = (512..journal.len() - 8).filter(is_entry).nth(1).unwrap();
+        journal[second + 400] ^= 1;
+        put(&disk, JOURNAL, &journal);
+        let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
+        let config = open(&SimFs::new()).config();
+        assert!(copy(&fs, "/d".as_ref(), "/copy".as_ref(), &[], &config).is_err());
+        if repairs {
+            let method = klog::repair::Method::ByLog;
+            klog::repair::apply_with(&fs, "/d".as_ref(), &config, "/kept".as_ref(), method)
+                .unwrap();
+        } else {
+            let manager = open_with(&disk, Access::Own, &[("klog.on.corruption", "salvage")]);
+            manager.unwrap().close().unwrap();
+        }
+        let manager = open(&disk);
+        assert!(manager.failed_logs().is_empty());
+        for name in ["a-0", "b-0"] {
+            assert_eq!(
+                log(&manager, name).end_offset(),
+                Offset(3),
+                "{name} {repairs}"
+            );
+        }
     }
 }
 
