@@ -66,9 +66,7 @@ impl Log {
 
     /// Whether this process has yet to learn which removal `group` knows of.
     pub(crate) fn has_unchecked_tombstones(&self, group: &str) -> bool {
-        self.config().cleanup_policy.compact
-            && self.reports_removed_tombstones()
-            && !self.removals().0.lock().checked.contains_key(group)
+        self.reports_removed_tombstones() && !self.removals().0.lock().checked.contains_key(group)
     }
 
     /// The time for a commit of `position` by `group`.

@@ -225,6 +225,17 @@ fn a_commit_before_the_resume_does_not_hide_the_removal() {
 }
 
 #[test]
+fn a_group_that_has_started_again_has_missed_nothing() {
+    let home = home();
+    let manager = with_tombstone(&home);
+    commit(&manager, "slow", 1);
+    expire_tombstones(&home, &manager);
+    commit(&manager, "slow", 0);
+    commit(&manager, "slow", 1);
+    assert_eq!(resume(&manager, "slow").unwrap().position(), Offset(1));
+}
+
+#[test]
 fn a_cursor_at_offset_0_returns_no_value_whose_tombstone_is_gone() {
     let home = home();
     let manager = home.open();
