@@ -37,7 +37,7 @@ use crate::inspect::{Selection, ensure_is_dir, is_within};
 use crate::io::{EntryKind, FileSystem, absolute, exists, read_file};
 use crate::log::{Finding, FindingKind, check_link};
 use crate::manager::{introduce_siblings, read_store_file};
-use crate::sorted::{OrderBy, SortedSet};
+use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::types::{Offset, TopicPartition};
 
 pub(crate) use local::check_is_local;
@@ -174,37 +174,27 @@ impl Selection {
             .try_for_each(|dir| ensure_is_dir(&**fs, dir))?;
         let selection = Self::new(resolve(&self.dirs)?, self.only.clone());
         let targets = resolve(targets)?;
-        let mut done = selection.copy_in_rounds(fs, &targets, config, options)?;
-        // A copy is moved only after it has been compared with its log.
-        let misplaced = selection.misplaced(&**fs, &targets)?;
-        if misplaced.is_empty() || !done.is_complete() {
+        let done = selection.copy_in_rounds(fs, &targets, config, options, None)?;
+        if !done.is_complete() || !selection.has_misplaced_copy(&**fs, &targets)? {
             return Ok(done);
         }
-        for copy in misplaced {
-            let moved = copy.move_copy(fs, &targets, config)?;
-            if !moved.is_complete() {
-                done.findings.extend(moved.findings);
-                return Ok(done);
-            }
-        }
-        // Only a target that has all logs of its directory gets the directory's own files.
-        Ok(selection
-            .copy_in_rounds(fs, &targets, config, options)?
-            .after(done))
+        let moved = selection.copy_in_rounds(fs, &targets, config, options, Some(&done.copied))?;
+        Ok(moved.after(done))
     }
 
-    /// Copies until the logs end at one instant. All paths are absolute.
+    /// Copies until the logs end at one instant. All paths are absolute. For `compared`, see [`Run::compared`].
     fn copy_in_rounds(
         &self,
         fs: &Arc<dyn FileSystem>,
         targets: &[PathBuf],
         config: &Resolved,
         options: BackupOptions,
+        compared: Option<&[Copied]>,
     ) -> Result<Backup> {
         let (mut done, mut round) = (Backup::default(), 0);
         loop {
             round += 1;
-            let mut run = Run::start(fs, self, targets, config, options)?;
+            let mut run = Run::start(fs, self, targets, config, options, compared)?;
             let is_atomic = run.finish(round > 1)?;
             if !is_atomic && round == ROUNDS_MAX && run.has_atomic_writes {
                 let text = "the copy would hold part of an atomic write, because logs were moved, truncated or compacted, or \
@@ -289,6 +279,10 @@ struct Run<'a> {
     sources: Sources<'a>,
     options: BackupOptions,
     targets: Vec<Target>,
+    /// In a run that moves copies (`moves.rs`), the result of the run before it.
+    compared: Option<&'a [Copied]>,
+    /// The target in which each log was installed.
+    homes: SortedMap<TopicPartition, usize>,
     /// For each source: whether it has a target of its own that receives all its logs.
     is_mirrored: Vec<bool>,
     /// The logs that were staged or have failed.
@@ -307,20 +301,23 @@ impl<'a> Run<'a> {
         paths: &[PathBuf],
         config: &'a Resolved,
         options: BackupOptions,
+        compared: Option<&'a [Copied]>,
     ) -> Result<Self> {
         let Selection { dirs, only } = selection;
         selection.check_targets(&**base, paths, options)?;
-        let (sources, findings) = Sources::open(base, selection, config)?;
+        let (sources, mut findings) = Sources::open(base, selection, config)?;
         let mut targets: Vec<Target> = Vec::new();
         for (index, path) in paths.iter().enumerate() {
             if index < dirs.len() || exists(&**base, path)? {
-                targets.push(Target::open(base, path)?);
+                targets.push(Target::open(base, path, options.overwrite, &mut findings)?);
             }
         }
         let mut run = Self {
             sources,
             options,
             targets,
+            compared,
+            homes: SortedMap::new(),
             is_mirrored: vec![only.is_empty() && dirs.len() <= paths.len(); dirs.len()],
             found: SortedSet::new(),
             has_atomic_writes: false,
@@ -389,6 +386,9 @@ impl<'a> Run<'a> {
     /// A copy in another target than the source's own is updated there, and may be moved afterwards (`moves.rs`).
     fn target_for(&self, source: usize, partition: &TopicPartition) -> usize {
         let own = source % self.targets.len();
+        if self.compared.is_some() {
+            return own;
+        }
         let mut others = (0..self.targets.len()).filter(|to| *to != own);
         others
             .find(|to| self.targets[*to].holds(partition))
@@ -401,6 +401,7 @@ impl<'a> Run<'a> {
         self.sources
             .choose_instant(has_owner_changed, &mut self.done.findings)?;
         let is_atomic = self.copy_logs()?;
+        self.remove_moved_copies()?;
         if self.sources.selection.only.is_empty() {
             for from in 0..self.sources.dirs.len() {
                 if let Err(e) = self
@@ -512,6 +513,7 @@ impl<'a> Run<'a> {
                     ));
                     self.fail(to, Some(partition), &e);
                 }
+                self.homes.insert(partition.clone(), to);
                 self.done.copied.push(copied);
             }
             Err(e) => self.fail(to, Some(partition), &e),

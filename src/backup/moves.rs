@@ -1,82 +1,76 @@
 //! Moves a copy to another target after its log has moved to another directory, so that each target restores its own disk.
 //!
-//! The copy is removed from its old target only when the new one has it. If that is interrupted, the next backup completes it.
+//! A first run updates the copy where it is, which proves that it has no record that the source has lost. A second run copies the log to
+//! its own target, and only then removes the old copy. If that is interrupted, the next backup does both again.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use super::target::Target;
-use super::{Backup, BackupOptions};
-use crate::config::Resolved;
+use super::{Copied, Run};
 use crate::error::Result;
 use crate::format::meta_properties;
 use crate::inspect::Selection;
 use crate::inspect::view::{holders, partitions};
 use crate::io::{FileSystem, read_file};
-use crate::types::TopicPartition;
-
-/// A copy, and the indexes of the target that has it and of the one that should.
-pub(super) struct Misplaced {
-    partition: TopicPartition,
-    from: usize,
-    to: usize,
-}
+use crate::sorted::SortedMap;
+use crate::types::{Offset, TopicPartition};
 
 impl Selection {
-    /// Finds the copies that are not in the target of their log's directory, if each directory has a target of its own.
-    pub(super) fn misplaced(
+    /// Whether each directory has a target of its own, and a copy is in another one.
+    pub(super) fn has_misplaced_copy(
         &self,
         fs: &dyn FileSystem,
         targets: &[PathBuf],
-    ) -> Result<Vec<Misplaced>> {
-        let mut found = Vec::new();
+    ) -> Result<bool> {
         if self.dirs.len() < 2 || self.dirs.len() != targets.len() {
-            return Ok(found);
+            return Ok(false);
         }
         // A broker's directories have ids, which show that the targets were named in another order.
         for (source, target) in self.dirs.iter().zip(targets) {
             let copied = read_file(fs, &target.join(meta_properties::FILE))?;
             if copied.is_some() && copied != read_file(fs, &source.join(meta_properties::FILE))? {
-                return Ok(found);
+                return Ok(false);
             }
         }
         for partition in partitions(fs, &self.dirs)?
             .into_iter()
             .filter(self.filter())
         {
-            let Some(&to) = holders(fs, &self.dirs, &partition)?.first() else {
-                continue;
-            };
-            let copies = holders(fs, targets, &partition)?;
-            if let Some(from) = copies.into_iter().find(|from| *from != to) {
-                found.push(Misplaced {
-                    partition,
-                    from,
-                    to,
-                });
+            if let Some(own) = holders(fs, &self.dirs, &partition)?.first()
+                && holders(fs, targets, &partition)?.iter().any(|to| to != own)
+            {
+                return Ok(true);
             }
         }
-        Ok(found)
+        Ok(false)
     }
 }
 
-impl Misplaced {
-    /// Moves the copy, unless the result has a failure.
-    pub(super) fn move_copy(
-        &self,
-        fs: &Arc<dyn FileSystem>,
-        targets: &[PathBuf],
-        config: &Resolved,
-    ) -> Result<Backup> {
-        let (from, only) = (&targets[self.from], std::slice::from_ref(&self.partition));
-        let to = &targets[self.to..=self.to];
-        let done = Selection::in_dir(from, only).copy(fs, to, config, BackupOptions::default())?;
-        if done.is_complete() {
-            let mut old = Target::open(fs, from)?;
-            old.begin_removal(only)?;
-            old.remove(&self.partition)?;
-            old.finish(&[], false)?;
+fn ends(copied: &[Copied]) -> SortedMap<&TopicPartition, Offset> {
+    copied.iter().map(|log| (&log.partition, log.end)).collect()
+}
+
+impl Run<'_> {
+    /// Removes the old copies that this run has replaced. One stays if its log was truncated since the comparison.
+    pub(super) fn remove_moved_copies(&mut self) -> Result<()> {
+        let Some(compared) = self.compared.filter(|_| !self.has_failed) else {
+            return Ok(());
+        };
+        let (old_ends, new_ends) = (ends(compared), ends(&self.done.copied));
+        // The new copies must be complete on the disk first.
+        for target in &mut self.targets {
+            target.checkpoints.flush()?;
         }
-        Ok(done)
+        for (index, target) in self.targets.iter_mut().enumerate() {
+            for (partition, home) in &self.homes {
+                let is_replaced = old_ends
+                    .get(&partition)
+                    .is_some_and(|old| Some(old) <= new_ends.get(&partition));
+                if *home != index && target.holds(partition) && is_replaced {
+                    target.begin_removal(std::slice::from_ref(partition))?;
+                    target.remove(partition)?;
+                }
+            }
+        }
+        Ok(())
     }
 }

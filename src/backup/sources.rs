@@ -140,7 +140,10 @@ impl<'a> Sources<'a> {
             .map(|dir| Owner::of(&**base, dir))
             .collect::<Result<_>>()?;
         let policy = crate::log::verdict::Policy::of_journal(&config.broker);
-        let (completed, findings) = crate::log::with_writes_completed(base, dirs, policy)?;
+        for dir in dirs {
+            crate::log::check_journal(&**base, dir, policy)?;
+        }
+        let (completed, findings) = crate::log::with_writes_completed(base, dirs)?;
         let (mut differences, mut unlisted) = (Vec::new(), HashSet::new());
         for dir in dirs {
             let is_live = || completed.is_locked(&dir.join(".lock"));

@@ -16,6 +16,7 @@ use crate::io::{
     EntryKind, FileLock, FileSystem, PoolOptions, PooledFs, create_dir_all, exists,
     remove_file_if_exists, replace_file,
 };
+use crate::log::Finding;
 use crate::log::verdict::Policy;
 use crate::manager::{read_incomplete, remove_tree};
 use crate::sorted::{SortedMap, SortedSet};
@@ -44,8 +45,14 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Creates the directory if necessary, and locks it.
-    pub(super) fn open(base: &Arc<dyn FileSystem>, path: &Path) -> Result<Self> {
+    /// Creates the directory if necessary, and locks it. Only a copy that may `overwrite` accepts a corrupt journal in it. Adds what the
+    /// journal has lost to `findings`.
+    pub(super) fn open(
+        base: &Arc<dyn FileSystem>,
+        path: &Path,
+        overwrite: bool,
+        findings: &mut Vec<Finding>,
+    ) -> Result<Self> {
         create_dir_all(&**base, path)?;
         let lock = crate::inspect::lock(&**base, path)?;
         let options = PoolOptions {
@@ -56,7 +63,13 @@ impl Target {
         let fs: Arc<dyn FileSystem> =
             Arc::new(PooledFs::with_options(Arc::clone(base), 8, options));
         // A later replay would write to the logs that this copy replaces.
-        crate::log::complete_writes(&*fs, path, Policy::Salvage)?;
+        let policy = if overwrite {
+            Policy::Salvage
+        } else {
+            Policy::FailIfProven
+        };
+        let replayed = crate::log::complete_writes(&*fs, path, policy)?;
+        findings.extend(replayed.into_iter().filter(|found| found.status.is_some()));
         let has_marker = exists(&*fs, &path.join(marker::FILE))?;
         let (mut logs, mut unclean) = (SortedSet::new(), SortedSet::new());
         let scratch = format!(".{:032}-delete", 0);

@@ -199,27 +199,40 @@ fn has_checksum_of(bytes: &[u8], sequence: [u8; 8]) -> Option<bool> {
     Some(computed.to_be_bytes() == checksum)
 }
 
+fn entry_bytes(file: &[u8]) -> &[u8] {
+    file.get(crate::types::to_usize(ENTRIES_AT)..)
+        .unwrap_or_default()
+}
+
 impl<'a> Content<'a> {
     /// Fails with CORRUPT_STATE if the header is corrupt, and with UNSUPPORTED if a later release wrote it.
     pub(crate) fn parse(file: &'a [u8]) -> Result<Self> {
-        let mut rest = file
-            .get(crate::types::to_usize(ENTRIES_AT)..)
-            .unwrap_or_default();
-        let mut content = match parse_header(file) {
-            Some((VERSION, salt, first)) => Self {
-                salt,
-                first,
-                ..Self::default()
-            },
+        match parse_header(file) {
+            Some((VERSION, salt, first)) => Ok(Self::with_header(file, salt, first)),
             Some((version, ..)) => {
                 let text = format!(
                     "{FILE} has version {version}, not {VERSION}; recover the directory with the release that wrote it"
                 );
-                return Err(Error::new(ErrorKind::Unsupported, text));
+                Err(Error::new(ErrorKind::Unsupported, text))
             }
             // A crash has interrupted its creation.
-            None if rest.is_empty() => return Ok(Self::default()),
-            None => return Err(Error::new(ErrorKind::CorruptState, "its header is corrupt")),
+            None if entry_bytes(file).is_empty() => Ok(Self::default()),
+            None => Err(Error::new(ErrorKind::CorruptState, "its header is corrupt")),
+        }
+    }
+
+    /// The entries of a file whose header is corrupt. Which are obsolete is unknown, so none may be replayed.
+    pub(crate) fn without_header(file: &'a [u8]) -> Self {
+        let salt = take(&mut entry_bytes(file)).map_or(0, u64::from_be_bytes);
+        Self::with_header(file, salt, 0)
+    }
+
+    fn with_header(file: &'a [u8], salt: u64, first: u64) -> Self {
+        let mut rest = entry_bytes(file);
+        let mut content = Self {
+            salt,
+            first,
+            ..Self::default()
         };
         let (salt, mut invalid) = (content.salt.to_be_bytes(), Vec::new());
         while let Some(at) = rest.as_chunks().0.iter().position(|word| *word == salt)
@@ -251,7 +264,7 @@ impl<'a> Content<'a> {
             .chain(unsalted)
             .filter_map(|bytes| has_checksum_of(bytes, next));
         content.has_invalid |= checks.take(2 * INVALID_MAX).any(|matches| matches);
-        Ok(content)
+        content
     }
 
     /// The consecutive entries from the sequence number `from` on.

@@ -101,7 +101,7 @@ pub(crate) use published::{Enlisted, Version, Watch};
 pub use read::{FirstBatch, Isolation, ReadCut, ReadOptions, ReadResult, TimeTarget, View};
 pub(crate) use read_only::FileVersion;
 pub use read_only::{Refreshed, Stored};
-pub(crate) use redo::{complete_writes, read_if_idle, with_writes_completed};
+pub(crate) use redo::{check_journal, complete_writes, read_if_idle, with_writes_completed};
 pub use remove::{Deleted, Expired, RetentionInput, SegmentAge, Shape, expired_segments};
 pub(crate) use replay::TxnReplay;
 pub use report::{Finding, FindingKind, LoadNotes, escape};

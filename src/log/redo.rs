@@ -98,7 +98,15 @@ impl Redo {
     pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Self>> {
         let path = dir.join(FILE);
         let mut redo = Self::default();
-        let plan = |file: &[u8]| Content::parse(file).map(|content| redo.plan(fs, dir, &content));
+        let plan = |file: &[u8]| match Content::parse(file) {
+            Ok(content) => Ok(redo.plan(fs, dir, &content)),
+            Err(e) if e.kind() == ErrorKind::CorruptState => {
+                redo.reject_as_corrupt(dir, format!("{FILE} is ignored: {e}"));
+                let content = Content::without_header(file);
+                Ok(redo.find_lost_ends(fs, dir, content.entries.values().flatten()))
+            }
+            Err(e) => Err(e),
+        };
         match read_parsed(fs, &path, FILE_BYTES_MAX, plan)? {
             None => return Ok(None),
             Some(Ok(planned)) => planned?,
@@ -185,22 +193,24 @@ impl Redo {
                     "an entry of {FILE} is corrupt, so it and the {later} after it are ignored"
                 );
                 self.reject_as_corrupt(dir, text);
-                if !had_other_owner {
-                    self.find_lost_ends(fs, dir, content)?;
-                }
+                self.find_lost_ends(fs, dir, content.after_gap(content.first).flatten())?;
             }
         }
         Ok(())
     }
 
-    fn find_lost_ends(
+    /// Finds the logs that lack the intact `parts` of ignored entries. After another program's clean shutdown, they prove nothing.
+    fn find_lost_ends<'p>(
         &mut self,
         fs: &dyn FileSystem,
         dir: &Path,
-        content: &Content<'_>,
+        parts: impl Iterator<Item = &'p Part<'p>>,
     ) -> Result<()> {
+        if exists(fs, &dir.join(marker::FILE))? {
+            return Ok(());
+        }
         let mut logs = SortedMap::<&str, Option<LogState>>::new();
-        for part in content.after_gap(content.first).flatten() {
+        for part in parts {
             let log_dir = dir.join(part.dir);
             let read = || LogState::read(fs, &log_dir, part.offsets.start);
             if let Some(log) = logs.entry(part.dir).or_try_insert_with(read)?
@@ -500,11 +510,10 @@ pub(crate) fn complete_writes(
 }
 
 /// Returns a file system for reading in which the atomic writes of crashed owners appear complete, although nothing is written.
-/// Also returns the findings that a replay would report. Fails if a journal is corrupt, unless the `policy` accepts that.
+/// Also returns the findings that a replay would report.
 pub(crate) fn with_writes_completed(
     fs: &Arc<dyn FileSystem>,
     dirs: &[PathBuf],
-    policy: Policy,
 ) -> Result<(Arc<dyn FileSystem>, Vec<Finding>)> {
     let mut all = Vec::new();
     let mut findings = Vec::new();
@@ -516,7 +525,6 @@ pub(crate) fn with_writes_completed(
         let Some((redo, stat)) = read_if_idle(&**fs, dir)? else {
             continue;
         };
-        redo.check_intact(dir, policy)?;
         findings.extend(redo.findings);
         for (path, writes) in redo.files.into_iter().filter(|(_, file)| file.lacks_any) {
             all.push(Arc::new(Patches {
@@ -532,6 +540,14 @@ pub(crate) fn with_writes_completed(
     }
     let patched = ReadOnlyFs::patching(Arc::clone(fs), all);
     Ok((Arc::new(patched), findings))
+}
+
+/// For a reader: fails if a crashed owner's journal in `dir` is corrupt, unless the `policy` accepts that.
+pub(crate) fn check_journal(fs: &dyn FileSystem, dir: &Path, policy: Policy) -> Result<()> {
+    match read_if_idle(fs, dir)? {
+        Some((redo, _)) => redo.check_intact(dir, policy),
+        None => Ok(()),
+    }
 }
 
 /// Reads the journal in `dir`, and returns its plan and the file's metadata. Returns `None` if there is no journal, if its owner is

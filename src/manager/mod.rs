@@ -288,9 +288,7 @@ impl Manager {
     pub(crate) fn open_with(mut options: ManagerOptions, custody: Custody) -> Result<Self> {
         let mut report = Report::default();
         if options.access == Access::ReadOnly {
-            let policy = crate::log::verdict::Policy::of_journal(&options.config.broker);
-            let (fs, findings) =
-                crate::log::with_writes_completed(&options.fs, &options.dirs, policy)?;
+            let (fs, findings) = crate::log::with_writes_completed(&options.fs, &options.dirs)?;
             options.fs = fs;
             report.extend(findings);
         }

@@ -256,6 +256,11 @@ impl LogDir {
         Ok(())
     }
 
+    /// For a reader. It asks the real files, because startup's overlay hides the lock of a running owner.
+    pub(super) fn check_journal(&self, policy: Policy) -> Result<()> {
+        crate::log::check_journal(self.context.fs(), &self.path, policy)
+    }
+
     pub(super) fn id(&self) -> Option<Uuid> {
         self.meta.read().directory_id
     }

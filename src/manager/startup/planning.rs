@@ -88,9 +88,13 @@ impl Plan<'_> {
                 text.to_owned(),
             );
         }
-        if options.access == Access::Own && entries.iter().any(|entry| entry.name == journal::FILE)
-        {
-            dir.complete_writes(Policy::of_journal(&options.config.broker), report)?;
+        if entries.iter().any(|entry| entry.name == journal::FILE) {
+            let policy = Policy::of_journal(&options.config.broker);
+            if options.access == Access::Own {
+                dir.complete_writes(policy, report)?;
+            } else {
+                dir.check_journal(policy)?;
+            }
         }
         let shutdown = dir.take_marker(fs)?;
         let progress = Arc::new(DirProgress::new(&options.fs, dir.path(), dir.checkpoints()));

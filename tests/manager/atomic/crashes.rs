@@ -191,18 +191,37 @@ fn a_corrupt_entry_is_reported_and_not_applied() {
     }
 }
 
+fn open_two(disk: &SimFs, access: Access) -> klog::Manager {
+    let config = klog::ConfigSet::broker().resolve().unwrap().into();
+    let mut options = klog::ManagerOptions::new(vec!["/d".into(), "/e".into()], config);
+    (options.fs, options.access) = (Arc::new(disk.clone()), access);
+    options.missing_dir = klog::MissingDir::Create;
+    klog::Manager::open(options).unwrap()
+}
+
 #[test]
 fn accepting_a_corrupt_journal_gives_out_no_offset_of_an_intact_entry_again() {
-    for repairs in [false, true] {
+    for (repairs, is_header) in [(false, false), (true, false), (false, true), (true, true)] {
         let disk = crashed();
         let mut journal = bytes(&disk, JOURNAL);
         let is_entry = |at: &usize| journal[*at..at + 8] == journal[12..20];
         let second = (512..journal.len() - 8).filter(is_entry).nth(1).unwrap();
-        journal[second + 400] ^= 1;
+        journal[if is_header { 13 } else { second + 400 }] ^= 1;
         put(&disk, JOURNAL, &journal);
         let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
         let config = open(&SimFs::new()).config();
         assert!(copy(&fs, "/d".as_ref(), "/copy".as_ref(), &[], &config).is_err());
+        let other = open_two(&disk, Access::Own);
+        let (name, options) = (
+            klog::TopicPartition::new("x", 0),
+            klog::CreateOptions::default(),
+        );
+        other.get_or_create_new_log(&name, &options).unwrap();
+        assert!(other.dirs()[0].failure.is_some());
+        other.close().unwrap();
+        assert_eq!(open_two(&disk, Access::ReadOnly).logs().len(), 1);
+        assert!(copy(&fs, "/e".as_ref(), "/d".as_ref(), &[], &config).is_err());
+        assert_eq!(bytes(&disk, JOURNAL), journal);
         if repairs {
             let method = klog::repair::Method::ByLog;
             klog::repair::apply_with(&fs, "/d".as_ref(), &config, "/kept".as_ref(), method)
