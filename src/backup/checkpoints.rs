@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::error::Result;
 use crate::format::checkpoint::{
-    Buffered, CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
+    Buffered, CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE, REPLICA_FILE,
 };
 use crate::inspect::read_offsets;
 use crate::io::{FileSystem, replace_file};
@@ -46,6 +46,7 @@ impl Checkpoint {
 pub(super) struct Checkpoints {
     pub(super) starts: Checkpoint,
     pub(super) first_dirty: Checkpoint,
+    pub(super) replicas: Checkpoint,
     recovery_points: Checkpoint,
     high_watermarks: Checkpoint,
     /// The logs that are still to be installed, and whose recovery points were not lowered in advance.
@@ -65,6 +66,7 @@ impl Checkpoints {
         Ok(Self {
             starts: read(LOG_START_FILE)?,
             first_dirty: read(CLEANER_FILE)?,
+            replicas: read(REPLICA_FILE)?,
             recovery_points: read(RECOVERY_POINT_FILE)?,
             high_watermarks: read(HIGH_WATERMARK_FILE)?,
             upcoming: SortedSet::new(),
@@ -168,10 +170,11 @@ impl Checkpoints {
         self.files().into_iter().try_for_each(Checkpoint::flush)
     }
 
-    fn files(&mut self) -> [&mut Checkpoint; 4] {
+    fn files(&mut self) -> [&mut Checkpoint; 5] {
         [
             &mut self.starts,
             &mut self.first_dirty,
+            &mut self.replicas,
             &mut self.recovery_points,
             &mut self.high_watermarks,
         ]

@@ -109,6 +109,8 @@ impl Target {
             fs.sync_dir(&self.path)?;
         }
         if staged.kraft.is_none() {
+            let replica = staged.entries.replica;
+            self.checkpoints.replicas.set(partition, replica, replica)?;
             self.checkpoints.store_end(
                 partition,
                 info.log_end_offset,

@@ -61,7 +61,7 @@ pub(super) struct Staged {
     pub(super) lost_tail: Option<Range<Offset>>,
     pub(super) commits: group_files::Commits,
     pub(super) epochs: Vec<u8>,
-    /// The producer snapshots for the last segment and the log end offset. Replaying the copy would forget the producers
+    /// The producer snapshots for the first and last segments and the log end offset. Replaying the copy would forget the producers
     /// whose batches were deleted.
     pub(super) snapshots: Vec<(Offset, Snapshot)>,
     pub(super) kraft: Option<kraft::Extras>,

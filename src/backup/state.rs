@@ -21,6 +21,8 @@ pub(super) struct Entries {
     pub(super) log_start: Option<Offset>,
     pub(super) first_dirty: Option<Offset>,
     pub(super) high_watermark: Offset,
+    /// Present for a replica.
+    pub(super) replica: Option<Offset>,
 }
 
 impl Entries {
@@ -41,6 +43,7 @@ impl Entries {
             },
             first_dirty: facts.first_dirty.map(|offset| offset.min(offsets.end)),
             high_watermark: facts.high_watermark.unwrap_or_default().max(offsets.start),
+            replica: facts.replica,
         }
     }
 }
@@ -48,7 +51,7 @@ impl Entries {
 /// A producer snapshot's offset, and the source's file. Without a file, the snapshot must be written from the loaded log.
 pub(super) type SnapshotSource = (Offset, Option<Arc<dyn File>>);
 
-/// The producer snapshots for the last segment and the log end offset. The source's own are used if they are intact. After the
+/// The producer snapshots for the first and last segments and the log end offset. The source's own are used if they are intact. After the
 /// loss of the log start offset, they may lack transactions.
 pub(super) fn snapshots(view: &View<'_>, log: &Log) -> Result<Vec<SnapshotSource>> {
     let (end, mut found) = (log.end_offset(), Vec::new());
@@ -57,7 +60,11 @@ pub(super) fn snapshots(view: &View<'_>, log: &Log) -> Result<Vec<SnapshotSource
     } else {
         Vec::new()
     };
-    for offset in SortedSet::from([log.ends().0.segment_base, end]) {
+    let mut offsets = SortedSet::from([log.ends().0.segment_base, end]);
+    if !log.config().rules.follows_kafka {
+        offsets.extend(log.segments().first().map(|first| first.base_offset()));
+    }
+    for offset in offsets {
         let own = path_of(&view.dir, offset, SegmentFileKind::Snapshot);
         if !incomplete.contains(&offset)
             && let Some(Ok((file, len))) = open_bounded(&*view.files, &own, snapshot::BYTES_MAX)?

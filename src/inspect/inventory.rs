@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use super::verify::kraft::{BOOTSTRAP, QUORUM_STATE, snapshot_end};
 use crate::error::{ErrorKind, Result};
 use crate::format::checkpoint::{
-    CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
+    CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE, REPLICA_FILE,
 };
 use crate::format::crc::crc32c_append;
 use crate::format::inventory::{FILE, Inventory, Item, MARKER};
@@ -34,12 +34,13 @@ const BYTES_MAX: u64 = 256 << 20;
 const PIECE_BYTES: u64 = 256 << 10;
 
 /// The files of a log directory itself that an inventory lists. The clean-shutdown marker is left out, because it only saves time.
-pub(crate) const DIR_FILES: [&str; 9] = [
+pub(crate) const DIR_FILES: [&str; 10] = [
     BOOTSTRAP,
     CLEANER_FILE,
     HIGH_WATERMARK_FILE,
     LOG_START_FILE,
     RECOVERY_POINT_FILE,
+    REPLICA_FILE,
     journal::USED_FILE,
     dir_limit::FILE,
     meta_properties::FILE,

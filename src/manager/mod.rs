@@ -79,13 +79,12 @@ pub use context::Access;
 use context::Context;
 use dirs::Dirs;
 pub use dirs::MissingDir;
-#[doc(hidden)]
-pub(crate) use dirs::ReplicaList;
 pub(crate) use dirs::{
-    ForeignCheckpoint, History, PresentLogs, accept_missing_logs, check_restored, check_topic_case,
-    count_files, empty_mount_points, has_moved, introduce_siblings, missing_logs, read_incomplete,
-    read_stored_limit, recreate_lost_log, remove_tree,
+    ForeignCheckpoint, History, PresentLogs, ReplicaList, accept_missing_logs, check_restored,
+    check_topic_case, count_files, empty_mount_points, has_moved, introduce_siblings, missing_logs,
+    read_incomplete, read_stored_limit, recreate_lost_log, remove_tree,
 };
+#[doc(hidden)]
 pub use dirs::{check_mounted, lost_logs};
 pub(crate) use for_store::needed::Standing;
 pub(crate) use for_store::notes::Noted;

@@ -352,6 +352,7 @@ impl CapturedLog {
                     log_start: view.facts.log_start,
                     first_dirty: view.facts.first_dirty,
                     high_watermark: view.facts.high_watermark.unwrap_or_default(),
+                    replica: view.facts.replica,
                 },
             });
         }

@@ -8,7 +8,7 @@ use super::{EntryHeader, PIECE_BYTES, Summary};
 use crate::backup::failure;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{
-    CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
+    CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE, REPLICA_FILE,
 };
 use crate::format::crc::crc32c_append;
 use crate::format::inventory::{self, Inventory, Item};
@@ -21,8 +21,9 @@ use crate::sorted::SortedMap;
 use crate::types::{TopicPartition, to_usize};
 
 /// The files that an archive may have directly in a log directory.
-const DIR_FILES: [&str; 10] = [
+const DIR_FILES: [&str; 11] = [
     RECOVERY_POINT_FILE,
+    REPLICA_FILE,
     LOG_START_FILE,
     CLEANER_FILE,
     HIGH_WATERMARK_FILE,

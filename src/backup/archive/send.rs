@@ -10,6 +10,7 @@ use crate::backup::failure;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{
     self, CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE,
+    REPLICA_FILE,
 };
 use crate::format::crc::{crc32c, crc32c_append};
 use crate::format::inventory::{self, Damage, Inventory, Item};
@@ -76,6 +77,7 @@ fn checkpoint_files(
         LOG_START_FILE,
         CLEANER_FILE,
         HIGH_WATERMARK_FILE,
+        REPLICA_FILE,
     ];
     let mut files = names.map(|name| (name, Offsets::default()));
     let [(_, recovery_points), ..] = &mut files;
@@ -90,14 +92,19 @@ fn checkpoint_files(
             entries.others.first_dirty,
             // The archive of a replica must not commit more than its source has.
             Some(entries.others.high_watermark.min(log.end)),
+            entries.others.replica,
         ];
         for ((_, file), offset) in files.iter_mut().zip(offsets) {
             file.extend(offset.map(|offset| (log.partition.clone(), offset)));
         }
     }
-    let written =
-        files.map(|(name, file)| (name.to_owned(), Content::Memory(checkpoint::write(&file))));
-    Vec::from(written)
+    let mut written = Vec::new();
+    for (name, file) in files {
+        if name != REPLICA_FILE || !file.is_empty() {
+            written.push((name.to_owned(), Content::Memory(checkpoint::write(&file))));
+        }
+    }
+    written
 }
 
 /// Writes entries, and lists each in the inventory.

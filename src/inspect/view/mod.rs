@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{
-    CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
+    CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE, REPLICA_FILE,
 };
 use crate::format::marker;
 use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
@@ -49,6 +49,7 @@ pub(crate) struct LiveDir<'a> {
     log_starts: ForeignCheckpoint,
     first_dirty: ForeignCheckpoint,
     high_watermarks: ForeignCheckpoint,
+    replicas: ForeignCheckpoint,
     /// The views that [`Self::hold`] took, until they are read.
     held: SortedMap<PathBuf, View<'a>>,
 }
@@ -66,6 +67,8 @@ pub(crate) struct Facts {
     pub(crate) has_lost_log_starts: bool,
     pub(crate) first_dirty: Option<Offset>,
     pub(crate) high_watermark: Option<Offset>,
+    /// Present if the directory lists the log as a replica.
+    pub(crate) replica: Option<Offset>,
 }
 
 /// One partition directory at one instant.
@@ -88,6 +91,7 @@ impl<'a> LiveDir<'a> {
             log_starts: checkpoint(LOG_START_FILE),
             first_dirty: checkpoint(CLEANER_FILE),
             high_watermarks: checkpoint(HIGH_WATERMARK_FILE),
+            replicas: checkpoint(REPLICA_FILE),
             held: SortedMap::new(),
         }
     }
@@ -190,6 +194,7 @@ impl<'a> LiveDir<'a> {
             has_lost_log_starts: before.has_lost_log_starts || after.has_lost_log_starts,
             first_dirty: after.first_dirty.or(before.first_dirty),
             high_watermark: before.high_watermark.min(after.high_watermark),
+            replica: after.replica.or(before.replica),
         };
         if is_live {
             if files.has_swap() {
@@ -224,6 +229,7 @@ impl<'a> LiveDir<'a> {
             has_lost_log_starts: self.log_starts.is_malformed(),
             first_dirty: self.first_dirty.get(fs, partition)?,
             high_watermark: self.high_watermarks.get(fs, partition)?,
+            replica: self.replicas.get(fs, partition)?,
         };
         Ok((facts, marker))
     }

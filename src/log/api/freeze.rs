@@ -60,15 +60,20 @@ impl Log {
 }
 
 impl Frozen<'_> {
+    /// Whether a replay of the log's batches could miss a producer, because records are deleted.
+    pub(crate) fn may_have_deleted_producers(&self) -> bool {
+        self.log.start_offset() > Offset::ZERO
+            && self.log.writer.lock_frozen().needs_first_snapshot()
+    }
+
     /// Durably writes the frozen log's leader epochs and producer state into `dir`, the directory of the copy. `end` is the copy's log
     /// end offset. The copy cannot rebuild this state from its batches, because the batches that it came from may have been deleted.
     pub fn write_state(&self, fs: &dyn FileSystem, dir: &Path, end: Offset) -> Result<()> {
         let writer = self.log.writer.lock_frozen();
         let epochs = epoch_checkpoint::write(writer.epochs().entries());
         replace_file(fs, &dir.join(epoch_checkpoint::FILE), &epochs)?;
-        // The producer snapshot would be at the offset `end`. Loading deletes any snapshot at or below the log start offset, so writing
-        // one there is useless.
-        if end <= self.log.start_offset() {
+        // The producer snapshot would be at the offset `end`. Loading uses one at the log start offset only for its producers.
+        if end <= self.log.start_offset() && !writer.needs_first_snapshot() {
             return Ok(());
         }
         let name = SegmentFile::live(end, SegmentFileKind::Snapshot).name();

@@ -219,8 +219,11 @@ impl LogDir {
         self.checkpointing.lock().replicas.contains(partition)
     }
 
-    pub(crate) fn unlist_replica(&self, partition: &TopicPartition) -> Result<()> {
-        self.checkpointing.lock().replicas.remove(self, partition)
+    pub(crate) fn list_replica(&self, partition: &TopicPartition, is_replica: bool) -> Result<()> {
+        self.checkpointing
+            .lock()
+            .replicas
+            .set(self, partition, is_replica)
     }
 
     pub(crate) fn read_checkpoints(
@@ -432,13 +435,13 @@ impl Dirs {
             let Some(urgency) = urgency(name, &offsets)? else {
                 continue;
             };
-            if name == RECOVERY_POINT_FILE {
-                let logs = listed.current(dir);
-                listed.replicas.update(dir, &logs, &failed)?;
-            }
             let mut all = kept.clone();
             all.retain(|partition, _| failed.contains(partition));
             all.extend(offsets);
+            if name == RECOVERY_POINT_FILE {
+                let logs = listed.current(dir);
+                listed.replicas.update(dir, &logs, &all)?;
+            }
             let content = checkpoint::write(&all);
             match dir.health.write_checkpoint(fs, name, content, urgency) {
                 // The other files must be postponed too.

@@ -29,22 +29,24 @@ impl ReplicaList {
         self.0.contains_key(partition)
     }
 
-    /// Lists the replicas among `logs`, and keeps the entries of the logs that have `failed` to load. A lack of space or descriptors
+    /// Lists the replicas among `logs`, and keeps the entries of the future and failed logs, which have `recovery_points` too. A lack of space or descriptors
     /// leaves that to the next checkpoint.
     pub(super) fn update(
         &mut self,
         dir: &LogDir,
         logs: &[Arc<Log>],
-        failed: &[TopicPartition],
+        recovery_points: &Offsets,
     ) -> Result<()> {
         let mut wanted = self.0.clone();
-        wanted.retain(|partition, _| failed.contains(partition));
+        wanted.retain(|partition, _| recovery_points.contains_key(partition));
         for log in logs {
             if log.is_watermark_manual()
                 && !log.config().rules.follows_kafka
                 && *log.partition().topic != *OFFSETS_TOPIC
             {
                 wanted.insert(log.partition().clone(), Offset::ZERO);
+            } else {
+                wanted.remove(log.partition());
             }
         }
         match self.store(dir, wanted) {
@@ -53,9 +55,18 @@ impl ReplicaList {
         }
     }
 
-    pub(super) fn remove(&mut self, dir: &LogDir, partition: &TopicPartition) -> Result<()> {
+    pub(super) fn set(
+        &mut self,
+        dir: &LogDir,
+        partition: &TopicPartition,
+        is_replica: bool,
+    ) -> Result<()> {
         let mut wanted = self.0.clone();
-        wanted.remove(partition);
+        if is_replica {
+            wanted.insert(partition.clone(), Offset::ZERO);
+        } else {
+            wanted.remove(partition);
+        }
         self.store(dir, wanted)
     }
 

@@ -265,6 +265,10 @@ impl Lifecycle {
         if future.start_offset() < log.start_offset() {
             future.delete_records(log.start_offset().min(future.end_offset()))?;
         }
+        if frozen.may_have_deleted_producers() {
+            // Recovery starts from the snapshot at the base of a segment, so the one of `write_state` must be there.
+            future.roll_for_upkeep()?;
+        }
         future.delete_below_start()?;
         // The high watermark that is checkpointed in the new directory must not exceed the log's.
         future.leave_high_watermark_to_caller()?;
@@ -276,6 +280,10 @@ impl Lifecycle {
             .and_then(|()| copy_writer_history(fs, &log.dir(), &future.dir()))
             .map_err(|e| to.record_error(e))?;
         self.dirs.checkpoint(to, Urgency::Now)?;
+        to.list_replica(
+            partition,
+            log.is_watermark_manual() && !log.config().rules.follows_kafka,
+        )?;
         // The first dirty offset of an older log of this name must not apply to the copy.
         self.dirs.take_cleaner_offset(to, partition)?;
         let no_commits = self.copy_group_files(log, future, from, to)?;

@@ -81,7 +81,7 @@ impl Topics {
         drop(topics);
         // A log without a file has its mark only in the directory's list.
         match self.dirs.of(log) {
-            Some(dir) => dir.unlist_replica(log.partition()),
+            Some(dir) => dir.list_replica(log.partition(), false),
             None => Ok(()),
         }
     }

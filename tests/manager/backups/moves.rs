@@ -62,14 +62,46 @@ fn a_power_cut_while_a_copy_moves_loses_no_copy_and_the_next_backup_completes_it
         assert_ne!(holders(&disk), [false, false], "{seed}");
         let manager = open(&disk, &["/a", "/b"]);
         fill(&t0(&manager), 1);
+        let moves_back = seed % 2 == 0;
+        if moves_back {
+            manager
+                .move_log(&t0(&manager), Path::new("/a"), || Ok(()))
+                .unwrap();
+        }
         manager.close().unwrap();
         assert!(copy_pairs(&disk, &["/a", "/b"], &["/a2", "/b2"]), "{seed}");
-        assert_eq!(holders(&disk), [false, true], "{seed}");
+        assert_eq!(holders(&disk), [moves_back, !moves_back], "{seed}");
         assert_eq!(
             [damage(&disk, "/a2"), damage(&disk, "/b2")],
             [[""; 0]; 2],
             "{seed}"
         );
         assert_eq!(t0(&open(&disk, &["/a2", "/b2"])).end_offset(), Offset(13));
+    }
+}
+
+#[test]
+fn a_replica_stays_listed_through_a_move_and_a_copy() {
+    let disk = SimFs::new();
+    let manager = open(&disk, &["/a", "/b"]);
+    let options = klog::CreateOptions {
+        is_watermark_manual: true,
+        ..Default::default()
+    };
+    let log = manager
+        .get_or_create_log(&klog::TopicPartition::new("t", 0), &options)
+        .unwrap();
+    fill(&log, 9);
+    manager.move_log(&log, Path::new("/b"), || Ok(())).unwrap();
+    let disk = disk.after_kill();
+    assert!(copy_pairs(&disk, &["/b"], &["/b2"]));
+    for dir in ["/b", "/b2"] {
+        disk.remove_file(&Path::new(dir).join("t-0/klog.properties"))
+            .unwrap();
+        assert_eq!(
+            t0(&open(&disk, &[dir])).high_watermark(),
+            Offset(0),
+            "{dir}"
+        );
     }
 }

@@ -3,7 +3,7 @@
 use klog::BatchBuilder;
 use klog::log::{AppendOptions, Log, ProducerStamp};
 use klog::manager::Task;
-use klog::types::{ProducerId, TimestampMs};
+use klog::types::{Offset, ProducerId, TimestampMs};
 
 use super::{DAY, KAFKA, Machine, back_up};
 use crate::support::engine::{NOW, t0};
@@ -81,7 +81,7 @@ fn a_crash_and_a_backup_keep_a_producer_with_old_timestamps() {
     }
 }
 
-/// Producers append, records are deleted and the owner restarts, in any order. No retry is ever stored again.
+/// Producers append, records are deleted, the log moves and the owner restarts, in any order. No retry is ever stored again.
 #[test]
 fn a_retry_is_recognized_after_its_records_are_deleted() {
     let mut random = Random::from_env("a_retry_is_recognized_after_its_records_are_deleted");
@@ -91,7 +91,7 @@ fn a_retry_is_recognized_after_its_records_are_deleted() {
         let (mut producers, mut steps) = (0, Vec::new());
         for _ in 0..25 {
             let log = t0(&manager);
-            let step = random.below(8);
+            let step = random.below(9);
             steps.push(step);
             match step {
                 0 | 1 => {
@@ -106,6 +106,14 @@ fn a_retry_is_recognized_after_its_records_are_deleted() {
                     manager.delete_records(&log, before).unwrap();
                 }
                 5 => manager.run(Task::Retention).unwrap(),
+                8 => {
+                    let to = if log.dir().starts_with("/a") {
+                        "/b"
+                    } else {
+                        "/a"
+                    };
+                    manager.move_log(&log, to.as_ref(), || Ok(())).unwrap();
+                }
                 6 => {
                     manager.close().unwrap();
                     manager = machine.open("");
@@ -124,6 +132,23 @@ fn a_retry_is_recognized_after_its_records_are_deleted() {
             }
         }
     }
+}
+
+#[test]
+fn a_backup_that_is_truncated_into_its_first_segment_recognizes_a_retry() {
+    let (source, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let manager = klog::Manager::open_dir(source.path()).unwrap();
+    let log = t0(&manager);
+    for id in 0..3 {
+        assert!(send_as(&log, id, log.now().0) && send_as(&log, id + 10, log.now().0));
+        log.roll().unwrap();
+    }
+    manager.delete_records(&log, Offset(2)).unwrap();
+    manager.run(Task::Retention).unwrap();
+    back_up(source.path(), copy.path());
+    let restored = klog::Manager::open_dir(copy.path()).unwrap();
+    restored.truncate_to(&t0(&restored), Offset(3)).unwrap();
+    assert!(!send_as(&t0(&restored), 0, log.now().0));
 }
 
 #[test]
