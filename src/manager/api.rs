@@ -718,7 +718,7 @@ impl Manager {
     ) -> Result<()> {
         let create =
             |partition: &_, overrides: &_| self.get_or_create_internal(partition, None, overrides);
-        self.groups.recall_tombstones(log, group, offset);
+        self.groups.recall_tombstones(log, group);
         let store = || {
             if let Some(offsets) = self.groups.commit(log, group, offset, durability, create)? {
                 self.compaction.compact_now(&offsets);

@@ -23,7 +23,7 @@ impl Groups {
     ) -> Result<Arc<Log>> {
         self.check_consumer(&commit.log, &commit.group)?;
         check_range(commit)?;
-        self.recall_tombstones(&commit.log, &commit.group, Some(commit.offset));
+        self.recall_tombstones(&commit.log, &commit.group);
         self.context.essential(|| {
             self.take_over(&commit.log, &commit.group, &create)?;
             self.ensure_offsets_log(&commit.log, &create)

@@ -25,22 +25,13 @@ impl Groups {
         Ok(None)
     }
 
-    /// Precedes a commit of `offset`, so that the first one of a group that has not resumed hides no removal from its next resume. A failure must not
-    /// fail the commit, and counts as not knowing. A group that is deleted or starts again at 0 has missed nothing.
-    pub(in crate::manager) fn recall_tombstones(
-        &self,
-        log: &Log,
-        group: &str,
-        offset: Option<Offset>,
-    ) {
-        let known = if offset <= Some(Offset::ZERO) && log.reports_removed_tombstones() {
-            log.read_removed_tombstones()
-        } else if log.has_unchecked_tombstones(group) {
-            self.known_removal(log, group)
-        } else {
-            return;
-        };
-        log.note_checked_tombstones(group, known.unwrap_or(None));
+    /// Precedes a commit, so that the first one of a group that has not resumed hides no removal from its next resume. A failure must not
+    /// fail the commit, and counts as not knowing.
+    pub(in crate::manager) fn recall_tombstones(&self, log: &Log, group: &str) {
+        if log.has_unchecked_tombstones(group) {
+            let known = self.known_removal(log, group).unwrap_or(None);
+            log.note_checked_tombstones(group, known);
+        }
     }
 
     /// The latest removal, unless the group has missed it.

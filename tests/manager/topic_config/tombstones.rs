@@ -225,14 +225,19 @@ fn a_commit_before_the_resume_does_not_hide_the_removal() {
 }
 
 #[test]
-fn a_group_that_has_started_again_has_missed_nothing() {
+fn a_rejected_commit_does_not_hide_the_removal() {
     let home = home();
     let manager = with_tombstone(&home);
     commit(&manager, "slow", 1);
     expire_tombstones(&home, &manager);
-    commit(&manager, "slow", 0);
+    let log = t0(&manager);
+    assert!(
+        manager
+            .commit_offset(&log, "slow", Offset::NONE, WriteDurability::Synced)
+            .is_err()
+    );
     commit(&manager, "slow", 1);
-    assert_eq!(resume(&manager, "slow").unwrap().position(), Offset(1));
+    assert_missed(resume(&manager, "slow"));
 }
 
 #[test]
