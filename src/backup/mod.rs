@@ -30,6 +30,7 @@ use std::sync::Arc;
 
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::checkpoint::Offsets;
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::{dir_limit, meta_properties, store_file};
 use crate::inspect::view::{holders, partitions};
@@ -37,7 +38,7 @@ use crate::inspect::{Selection, ensure_is_dir, is_within};
 use crate::io::{EntryKind, FileSystem, absolute, exists, read_file};
 use crate::log::{Finding, FindingKind, check_link};
 use crate::manager::{introduce_siblings, read_store_file};
-use crate::sorted::{OrderBy, SortedMap, SortedSet};
+use crate::sorted::{OrderBy, SortedSet};
 use crate::types::{Offset, TopicPartition};
 
 pub(crate) use local::check_is_local;
@@ -174,27 +175,28 @@ impl Selection {
             .try_for_each(|dir| ensure_is_dir(&**fs, dir))?;
         let selection = Self::new(resolve(&self.dirs)?, self.only.clone());
         let targets = resolve(targets)?;
-        let done = selection.copy_in_rounds(fs, &targets, config, options, None)?;
-        if !done.is_complete() || !selection.has_misplaced_copy(&**fs, &targets)? {
+        let done = selection.copy_in_rounds(fs, &targets, config, options, &Offsets::new())?;
+        let misplaced = selection.misplaced_copies(&**fs, &targets, &done.copied)?;
+        if misplaced.is_empty() {
             return Ok(done);
         }
-        let moved = selection.copy_in_rounds(fs, &targets, config, options, Some(&done.copied))?;
+        let moved = selection.copy_in_rounds(fs, &targets, config, options, &misplaced)?;
         Ok(moved.after(done))
     }
 
-    /// Copies until the logs end at one instant. All paths are absolute. For `compared`, see [`Run::compared`].
+    /// Copies until the logs end at one instant. All paths are absolute.
     fn copy_in_rounds(
         &self,
         fs: &Arc<dyn FileSystem>,
         targets: &[PathBuf],
         config: &Resolved,
         options: BackupOptions,
-        compared: Option<&[Copied]>,
+        misplaced: &Offsets,
     ) -> Result<Backup> {
         let (mut done, mut round) = (Backup::default(), 0);
         loop {
             round += 1;
-            let mut run = Run::start(fs, self, targets, config, options, compared)?;
+            let mut run = Run::start(fs, self, targets, config, options, misplaced)?;
             let is_atomic = run.finish(round > 1)?;
             if !is_atomic && round == ROUNDS_MAX && run.has_atomic_writes {
                 let text = "the copy would hold part of an atomic write, because logs were moved, truncated or compacted, or \
@@ -279,10 +281,8 @@ struct Run<'a> {
     sources: Sources<'a>,
     options: BackupOptions,
     targets: Vec<Target>,
-    /// In a run that moves copies (`moves.rs`), the result of the run before it.
-    compared: Option<&'a [Copied]>,
-    /// The target in which each log was installed.
-    homes: SortedMap<TopicPartition, usize>,
+    /// The copies that this run moves to another target (`moves.rs`), and their ends.
+    misplaced: &'a Offsets,
     /// For each source: whether it has a target of its own that receives all its logs.
     is_mirrored: Vec<bool>,
     /// The logs that were staged or have failed.
@@ -301,7 +301,7 @@ impl<'a> Run<'a> {
         paths: &[PathBuf],
         config: &'a Resolved,
         options: BackupOptions,
-        compared: Option<&'a [Copied]>,
+        misplaced: &'a Offsets,
     ) -> Result<Self> {
         let Selection { dirs, only } = selection;
         selection.check_targets(&**base, paths, options)?;
@@ -316,8 +316,7 @@ impl<'a> Run<'a> {
             sources,
             options,
             targets,
-            compared,
-            homes: SortedMap::new(),
+            misplaced,
             is_mirrored: vec![only.is_empty() && dirs.len() <= paths.len(); dirs.len()],
             found: SortedSet::new(),
             has_atomic_writes: false,
@@ -386,7 +385,7 @@ impl<'a> Run<'a> {
     /// A copy in another target than the source's own is updated there, and may be moved afterwards (`moves.rs`).
     fn target_for(&self, source: usize, partition: &TopicPartition) -> usize {
         let own = source % self.targets.len();
-        if self.compared.is_some() {
+        if self.misplaced.contains_key(partition) {
             return own;
         }
         let mut others = (0..self.targets.len()).filter(|to| *to != own);
@@ -401,7 +400,6 @@ impl<'a> Run<'a> {
         self.sources
             .choose_instant(has_owner_changed, &mut self.done.findings)?;
         let is_atomic = self.copy_logs()?;
-        self.remove_moved_copies()?;
         if self.sources.selection.only.is_empty() {
             for from in 0..self.sources.dirs.len() {
                 if let Err(e) = self
@@ -513,7 +511,9 @@ impl<'a> Run<'a> {
                     ));
                     self.fail(to, Some(partition), &e);
                 }
-                self.homes.insert(partition.clone(), to);
+                if let Err(e) = self.remove_old_copy(to, &copied) {
+                    self.fail(to, Some(partition), &e);
+                }
                 self.done.copied.push(copied);
             }
             Err(e) => self.fail(to, Some(partition), &e),

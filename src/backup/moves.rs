@@ -7,68 +7,59 @@ use std::path::PathBuf;
 
 use super::{Copied, Run};
 use crate::error::Result;
+use crate::format::checkpoint::Offsets;
 use crate::format::meta_properties;
 use crate::inspect::Selection;
-use crate::inspect::view::{holders, partitions};
+use crate::inspect::view::holders;
 use crate::io::{FileSystem, read_file};
-use crate::sorted::SortedMap;
-use crate::types::{Offset, TopicPartition};
 
 impl Selection {
-    /// Whether each directory has a target of its own, and a copy is in another one.
-    pub(super) fn has_misplaced_copy(
+    /// The ends of the `copied` logs that are in another target than that of their directory, if each directory has one.
+    pub(super) fn misplaced_copies(
         &self,
         fs: &dyn FileSystem,
         targets: &[PathBuf],
-    ) -> Result<bool> {
+        copied: &[Copied],
+    ) -> Result<Offsets> {
+        let mut misplaced = Offsets::new();
         if self.dirs.len() < 2 || self.dirs.len() != targets.len() {
-            return Ok(false);
+            return Ok(misplaced);
         }
         // A broker's directories have ids, which show that the targets were named in another order.
         for (source, target) in self.dirs.iter().zip(targets) {
             let copied = read_file(fs, &target.join(meta_properties::FILE))?;
             if copied.is_some() && copied != read_file(fs, &source.join(meta_properties::FILE))? {
-                return Ok(false);
+                return Ok(misplaced);
             }
         }
-        for partition in partitions(fs, &self.dirs)?
-            .into_iter()
-            .filter(self.filter())
-        {
-            if let Some(own) = holders(fs, &self.dirs, &partition)?.first()
-                && holders(fs, targets, &partition)?.iter().any(|to| to != own)
+        for Copied { partition, end, .. } in copied {
+            if let Some(own) = holders(fs, &self.dirs, partition)?.first()
+                && holders(fs, targets, partition)?.iter().any(|to| to != own)
             {
-                return Ok(true);
+                misplaced.insert(partition.clone(), *end);
             }
         }
-        Ok(false)
+        Ok(misplaced)
     }
 }
 
-fn ends(copied: &[Copied]) -> SortedMap<&TopicPartition, Offset> {
-    copied.iter().map(|log| (&log.partition, log.end)).collect()
-}
-
 impl Run<'_> {
-    /// Removes the old copies that this run has replaced. One stays if its log was truncated since the comparison.
-    pub(super) fn remove_moved_copies(&mut self) -> Result<()> {
-        let Some(compared) = self.compared.filter(|_| !self.has_failed) else {
+    /// Removes the copy that the `new` one in the target `home` replaces. It stays if its log was truncated since the first run.
+    pub(super) fn remove_old_copy(&mut self, home: usize, new: &Copied) -> Result<()> {
+        let partition = &new.partition;
+        if self
+            .misplaced
+            .get(partition)
+            .is_none_or(|end| *end > new.end)
+        {
             return Ok(());
-        };
-        let (old_ends, new_ends) = (ends(compared), ends(&self.done.copied));
-        // The new copies must be complete on the disk first.
-        for target in &mut self.targets {
-            target.checkpoints.flush()?;
         }
+        // The new copy must be complete on the disk first.
+        self.targets[home].checkpoints.flush()?;
         for (index, target) in self.targets.iter_mut().enumerate() {
-            for (partition, home) in &self.homes {
-                let is_replaced = old_ends
-                    .get(&partition)
-                    .is_some_and(|old| Some(old) <= new_ends.get(&partition));
-                if *home != index && target.holds(partition) && is_replaced {
-                    target.begin_removal(std::slice::from_ref(partition))?;
-                    target.remove(partition)?;
-                }
+            if index != home && target.holds(partition) {
+                target.begin_removal(std::slice::from_ref(partition))?;
+                target.remove(partition)?;
             }
         }
         Ok(())

@@ -299,7 +299,7 @@ fn selected_logs(fs: &dyn FileSystem, selection: &Selection) -> Result<SortedSet
     for partition in &all {
         if holders(fs, &selection.dirs, partition)?.len() > 1 {
             return Err(Error::invalid_argument(format!(
-                "two source directories hold {partition}; `klog verify` names them"
+                "two source directories hold {partition}; `klog verify` names them; if a copy was interrupted while it moved this log, remove the shorter one"
             )));
         }
     }
