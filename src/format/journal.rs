@@ -199,6 +199,13 @@ fn has_checksum_of(bytes: &[u8], sequence: [u8; 8]) -> Option<bool> {
     Some(computed.to_be_bytes() == checksum)
 }
 
+/// Whether `bytes` look like an entry, without the cost of a checksum.
+fn starts_with_part(bytes: &[u8]) -> bool {
+    let mut rest = bytes.get(ENTRY_HEAD_BYTES..).unwrap_or_default();
+    let has_salt = !bytes.starts_with(&[0; 8]);
+    has_salt && Part::parse(&mut rest).is_some_and(|part| part.partition().is_some())
+}
+
 fn entry_bytes(file: &[u8]) -> &[u8] {
     file.get(crate::types::to_usize(ENTRIES_AT)..)
         .unwrap_or_default()
@@ -223,7 +230,16 @@ impl<'a> Content<'a> {
 
     /// The entries of a file whose header is corrupt. Which are obsolete is unknown, so none may be replayed.
     pub(crate) fn without_header(file: &'a [u8]) -> Self {
-        let salt = take(&mut entry_bytes(file)).map_or(0, u64::from_be_bytes);
+        // Each entry starts with the salt, and the first ones may be corrupt too.
+        let entries = entry_bytes(file);
+        let starts = (0..entries.len())
+            .step_by(ALIGNMENT)
+            .map(|at| &entries[at..]);
+        let candidates = starts.filter(|bytes| starts_with_part(bytes));
+        let first = candidates
+            .take(INVALID_MAX)
+            .find(|bytes| parse_entry(bytes).is_some());
+        let salt = take(&mut first.unwrap_or(entries)).map_or(0, u64::from_be_bytes);
         Self::with_header(file, salt, 0)
     }
 

@@ -49,7 +49,7 @@ pub(crate) struct Redo {
     files: SortedMap<PathBuf, SegmentWrites>,
     /// The findings about completed and ignored entries.
     findings: Vec<Finding>,
-    /// What is wrong with the journal, if no crash explains it.
+    /// What is wrong with the journal, if that proves a loss.
     corruption: Option<String>,
     /// The end of the last intact entry after a corrupt one, for each log that lacks such an entry.
     lost_ends: Offsets,
@@ -101,17 +101,18 @@ impl Redo {
         let plan = |file: &[u8]| match Content::parse(file) {
             Ok(content) => Ok(redo.plan(fs, dir, &content)),
             Err(e) if e.kind() == ErrorKind::CorruptState => {
-                redo.reject_as_corrupt(dir, format!("{FILE} is ignored: {e}"));
-                let content = Content::without_header(file);
-                Ok(redo.find_lost_ends(fs, dir, content.entries.values().flatten()))
+                Ok(redo.plan_without_header(fs, dir, file, format!("{FILE} is ignored: {e}")))
             }
             Err(e) => Err(e),
         };
         match read_parsed(fs, &path, FILE_BYTES_MAX, plan)? {
             None => return Ok(None),
             Some(Ok(planned)) => planned?,
+            // It is oversized, so nothing shows that the logs have its entries.
             Some(Err(e)) if e.kind() == ErrorKind::CorruptState => {
-                redo.reject_as_corrupt(dir, format!("{FILE} is ignored: {e}"));
+                let what = format!("{FILE} is ignored: {e}");
+                redo.reject(dir, None, &what);
+                redo.corruption = Some(what);
             }
             Some(Err(e)) => return Err(e.in_file(&path)),
         }
@@ -192,9 +193,27 @@ impl Redo {
                 let text = format!(
                     "an entry of {FILE} is corrupt, so it and the {later} after it are ignored"
                 );
-                self.reject_as_corrupt(dir, text);
+                self.reject(dir, None, &text);
+                self.corruption = Some(text);
                 self.find_lost_ends(fs, dir, content.after_gap(content.first).flatten())?;
             }
+        }
+        Ok(())
+    }
+
+    /// A failed write can tear the header, so its corruption proves a loss only if a log lacks an entry.
+    fn plan_without_header(
+        &mut self,
+        fs: &dyn FileSystem,
+        dir: &Path,
+        file: &[u8],
+        what: String,
+    ) -> Result<()> {
+        let content = Content::without_header(file);
+        self.find_lost_ends(fs, dir, content.entries.values().flatten())?;
+        self.reject(dir, None, &what);
+        if !self.lost_ends.is_empty() {
+            self.corruption = Some(what);
         }
         Ok(())
     }
@@ -257,11 +276,6 @@ impl Redo {
             "{what}; the logs may lack these writes or parts of them, and recovery keeps the journal as {REJECTED_FILE}"
         );
         self.note(FindingKind::Ignored, dir, part, text);
-    }
-
-    fn reject_as_corrupt(&mut self, dir: &Path, what: String) {
-        self.reject(dir, None, &what);
-        self.corruption = Some(what);
     }
 
     /// Fails if the journal is corrupt, unless the `policy` accepts that.

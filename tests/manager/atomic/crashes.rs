@@ -191,6 +191,18 @@ fn a_corrupt_entry_is_reported_and_not_applied() {
     }
 }
 
+#[test]
+fn a_torn_header_fails_nothing_if_the_logs_have_all_writes() {
+    let disk = SimFs::new();
+    let manager = open(&disk);
+    process(&manager, 10).unwrap();
+    let disk = disk.after_kill();
+    let mut journal = bytes(&disk, JOURNAL);
+    journal[27] ^= 1;
+    put(&disk, JOURNAL, &journal);
+    assert_eq!(processed(&open(&disk)), 1);
+}
+
 fn open_two(disk: &SimFs, access: Access) -> klog::Manager {
     let config = klog::ConfigSet::broker().resolve().unwrap().into();
     let mut options = klog::ManagerOptions::new(vec!["/d".into(), "/e".into()], config);
@@ -206,7 +218,11 @@ fn accepting_a_corrupt_journal_gives_out_no_offset_of_an_intact_entry_again() {
         let mut journal = bytes(&disk, JOURNAL);
         let is_entry = |at: &usize| journal[*at..at + 8] == journal[12..20];
         let second = (512..journal.len() - 8).filter(is_entry).nth(1).unwrap();
-        journal[if is_header { 13 } else { second + 400 }] ^= 1;
+        if is_header {
+            journal[..second + 8].fill(0);
+        } else {
+            journal[second + 400] ^= 1;
+        }
         put(&disk, JOURNAL, &journal);
         let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
         let config = open(&SimFs::new()).config();
