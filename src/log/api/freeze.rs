@@ -12,8 +12,8 @@
 use std::path::Path;
 
 use crate::error::{Error, Result};
-use crate::format::epoch_checkpoint;
 use crate::format::names::{SegmentFile, SegmentFileKind};
+use crate::format::{epoch_checkpoint, snapshot};
 use crate::io::{FileSystem, replace_file};
 use crate::log::Log;
 use crate::log::flush::FlushGuard;
@@ -64,6 +64,31 @@ impl Frozen<'_> {
     pub(crate) fn may_have_deleted_producers(&self) -> bool {
         self.log.start_offset() > Offset::ZERO
             && self.log.writer.lock_frozen().needs_first_snapshot()
+    }
+
+    /// Replaces the snapshots of the copy in `dir` by one at its `first_base`, with the producers whose batches are all below that. The
+    /// copy's own snapshots lack them. Call it before [`Self::write_state`].
+    pub(crate) fn write_deleted_producers(
+        &self,
+        fs: &dyn FileSystem,
+        dir: &Path,
+        first_base: Offset,
+    ) -> Result<()> {
+        let mut deleted = Vec::new();
+        for stored in self.log.writer.lock_frozen().producers().stored() {
+            let entry = stored.entry();
+            if (Offset::ZERO..first_base).contains(&entry.last_offset)
+                && entry.txn_first_offset.is_none()
+            {
+                deleted.push(entry);
+            }
+        }
+        if deleted.is_empty() {
+            return Ok(());
+        }
+        crate::log::remove_snapshots(fs, dir)?;
+        let name = SegmentFile::live(first_base, SegmentFileKind::Snapshot).name();
+        replace_file(fs, &dir.join(name), &snapshot::write(&deleted))
     }
 
     /// Durably writes the frozen log's leader epochs and producer state into `dir`, the directory of the copy. `end` is the copy's log

@@ -25,6 +25,21 @@ use crate::types::{Offset, TopicPartition};
 /// A checkpoint can list hundreds of thousands of logs, which no report should name.
 const REPORTED_MAX: usize = 1000;
 
+/// The id in the name of a `-delete` directory that a move has left starts with this many bytes 0xff. Such a one proves no deletion.
+const MOVED_BYTES: usize = 8;
+
+/// A new path in the log directory `dir` for the old files of a log that has moved.
+pub(super) fn moved_path(dir: &Path, partition: &TopicPartition) -> Result<PathBuf> {
+    let mut id = Uuid::random()?;
+    id.0[..MOVED_BYTES].fill(0xff);
+    Ok(dir.join(marked_dir_name(partition, id, "delete")))
+}
+
+fn is_left_by_move(marked_name: &str) -> bool {
+    let id = marked_name.rsplit('.').next().unwrap_or_default();
+    id.starts_with(&"ff".repeat(MOVED_BYTES))
+}
+
 /// The directories that explain the entries in the checkpoints of one log directory.
 #[derive(Default)]
 pub(crate) struct PresentLogs {
@@ -48,9 +63,10 @@ impl PresentLogs {
                         found.logs.insert(partition);
                     }
                     DirKind::Delete | DirKind::Stray if may_list_deleted => {
-                        found
-                            .marked
-                            .insert(without_id(&entry.name.to_string_lossy()).to_owned());
+                        let name = entry.name.to_string_lossy();
+                        if !is_left_by_move(&name) {
+                            found.marked.insert(without_id(&name).to_owned());
+                        }
                     }
                     _ => {}
                 }

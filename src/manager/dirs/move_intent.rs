@@ -10,7 +10,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Weak;
 
-use super::{Deletions, LogDir, delete_path, remove_tree};
+use super::missing::moved_path;
+use super::{Deletions, LogDir, remove_tree};
 use crate::error::Result;
 use crate::format::names::{DirKind, classify_dir, marked_dir_name};
 use crate::format::uuid::Uuid;
@@ -137,7 +138,7 @@ impl MoveIntent {
         partition: &TopicPartition,
     ) -> Result<PathBuf> {
         let dir = self.from.parent().unwrap_or(&self.from);
-        let removed = delete_path(dir, partition)?;
+        let removed = moved_path(dir, partition)?;
         fs.rename(&self.from, &removed)?;
         Ok(removed)
     }

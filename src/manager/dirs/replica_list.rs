@@ -29,8 +29,8 @@ impl ReplicaList {
         self.0.contains_key(partition)
     }
 
-    /// Lists the replicas among `logs`, and keeps the entries of the future and failed logs, which have `recovery_points` too. A lack of space or descriptors
-    /// leaves that to the next checkpoint.
+    /// Lists the replicas among `logs`, and keeps the entries of the future and failed logs, which have `recovery_points` too.
+    /// A lack of space or descriptors leaves that to the next checkpoint.
     pub(super) fn update(
         &mut self,
         dir: &LogDir,

@@ -236,6 +236,8 @@ impl Lifecycle {
         let open = |place: LogPlace, mut load: LoadOptions| {
             load.config = log.config();
             PropertiesFile::copy(self.context.fs(), &log.dir(), &place.dir)?;
+            // If the copy is promoted, its readers need the history to notice an earlier truncation.
+            copy_writer_history(self.context.fs(), &log.dir(), &place.dir)?;
             let (future, _) = self.context.open_log(place, &load)?;
             // The checkpoints name the copy before it is complete, so its directory entries must be durable.
             future.flush().map(|()| future)
@@ -273,7 +275,14 @@ impl Lifecycle {
         // The high watermark that is checkpointed in the new directory must not exceed the log's.
         future.leave_high_watermark_to_caller()?;
         future.set_high_watermark(log.high_watermark())?;
+        let first_base = future.segments().first().map(|first| first.base_offset());
         future.close()?;
+        if let Some(first_base) = first_base
+            && frozen.may_have_deleted_producers()
+        {
+            let written = frozen.write_deleted_producers(fs, &future.dir(), first_base);
+            written.map_err(|e| to.record_error(e))?;
+        }
         frozen
             .write_state(fs, &future.dir(), future.end_offset())
             .and_then(|()| PropertiesFile::copy(fs, &log.dir(), &future.dir()))

@@ -268,3 +268,17 @@ fn the_entry_of_a_removed_copy_does_not_make_a_deleted_log_look_lost() {
         assert_eq!(two.places(), [] as [PathBuf; 0]);
     }
 }
+
+#[test]
+fn the_old_directory_of_a_moved_log_does_not_hide_its_loss() {
+    let two = Two::new();
+    let manager = two.open();
+    let log = engine::t0(&manager);
+    fill(&log, 5);
+    manager.move_log(&log, Path::new(B), || Ok(())).unwrap();
+    let two = Two::on(two.disk.after_kill());
+    let moved = Path::new(B).join("t-0");
+    two.disk.rename(&moved, Path::new("/lost")).unwrap();
+    assert_eq!(two.places().len(), 1);
+    assert_eq!(two.open().failed_logs().len(), 1);
+}

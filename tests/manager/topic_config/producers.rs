@@ -152,6 +152,23 @@ fn a_backup_that_is_truncated_into_its_first_segment_recognizes_a_retry() {
 }
 
 #[test]
+fn a_moved_log_that_is_truncated_recognizes_the_retry_of_a_deleted_batch() {
+    let manager = Machine::new().open("");
+    let log = t0(&manager);
+    for id in 0..3 {
+        assert!(send_as(&log, id, NOW));
+        log.roll().unwrap();
+    }
+    manager.delete_records(&log, Offset(1)).unwrap();
+    manager.move_log(&log, "/b".as_ref(), || Ok(())).unwrap();
+    manager.truncate_to(&log, Offset(2)).unwrap();
+    assert_eq!(
+        [0, 1, 2].map(|id| send_as(&log, id, NOW)),
+        [false, false, true]
+    );
+}
+
+#[test]
 fn a_backup_of_an_emptied_log_recognizes_a_retry() {
     let (source, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let manager = klog::Manager::open_dir(source.path()).unwrap();

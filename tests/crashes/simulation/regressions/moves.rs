@@ -364,3 +364,22 @@ fn a_move_repeats_the_truncation_of_its_copy_after_a_lack_of_space() {
         );
     }
 }
+
+#[test]
+fn a_follower_of_a_promoted_copy_notices_an_earlier_truncation() {
+    for at in (60..110).step_by(3) {
+        check(
+            &[],
+            &[
+                Run(APPEND),
+                Run(APPEND),
+                Run(Follow(0, 1, 3, false)),
+                Run(Truncate(0, 0)),
+                Run(APPEND),
+                Run(Move(0, None)),
+                At(at, Kill),
+                Run(Op::Promote(0)),
+            ],
+        );
+    }
+}
