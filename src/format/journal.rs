@@ -234,7 +234,7 @@ impl<'a> Content<'a> {
         let entries = entry_bytes(file);
         let starts = (0..entries.len())
             .step_by(ALIGNMENT)
-            .map(|at| &entries[at..]);
+            .filter_map(|at| entries.get(at..));
         let candidates = starts.filter(|bytes| starts_with_part(bytes));
         let first = candidates
             .take(INVALID_MAX)

@@ -74,7 +74,6 @@ pub(super) struct Writer {
 }
 
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct State {
     /// The active segment.
     active: SegmentWriter,
