@@ -40,7 +40,7 @@ use crate::io::{
 };
 use crate::log::verdict::Policy;
 use crate::log::{DirHealth, Event, EventKind, Log, LogPlace, Outcome, Shutdown, Urgency};
-use crate::sorted::SortedMap;
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::TopicPartition;
 
 pub(crate) use case_folding::check_topic_case;
@@ -259,6 +259,11 @@ impl LogDir {
     /// For a reader. It asks the real files, because startup's overlay hides the lock of a running owner.
     pub(super) fn check_journal(&self, policy: Policy) -> Result<()> {
         crate::log::check_journal(self.context.fs(), &self.path, policy)
+    }
+
+    /// It asks the real files, because a reader's overlay would show the same checkpoint again after the owner has replaced it.
+    pub(super) fn lost_logs(&self, dirs: &[PathBuf]) -> Result<SortedSet<TopicPartition>> {
+        lost_logs(self.context.fs(), dirs, &self.path)
     }
 
     pub(super) fn id(&self) -> Option<Uuid> {

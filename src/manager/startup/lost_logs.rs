@@ -7,7 +7,7 @@ use crate::config::OnCorruption;
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::verdict::{CURES, Damage, Policy, Verdict};
 use crate::log::{CorruptionRules, Custody, FindingKind};
-use crate::manager::dirs::{LogDir, accept_missing_logs, lost_logs, recreate_lost_log};
+use crate::manager::dirs::{LogDir, accept_missing_logs, recreate_lost_log};
 use crate::manager::report::Report;
 use crate::manager::{Access, FailedLog, HighWatermarks, Role};
 use crate::types::Offset;
@@ -58,7 +58,7 @@ impl Plan<'_> {
         let (options, fs) = (self.options, &*self.options.fs);
         let are_replicas = options.high_watermarks == HighWatermarks::FromCheckpoint;
         let mut failed = Vec::new();
-        for partition in lost_logs(fs, dirs, dir.path())? {
+        for partition in dir.lost_logs(dirs)? {
             let path = dir.partition_path(&partition);
             let rules = rules.of_log(&path);
             // A repair has already accepted the losses of the logs that it works on.

@@ -444,3 +444,24 @@ fn a_batch_that_becomes_corrupt_is_no_truncation() {
         ],
     );
 }
+
+#[test]
+fn a_log_that_is_deleted_while_a_follower_opens_is_not_lost() {
+    let lookup = Lookup {
+        is_topic: false,
+        query: Query::Count,
+    };
+    for at in 0..20 {
+        check(
+            &[Mode::NoDeleteDelay],
+            &[
+                Run(APPEND),
+                Run(Flush(0)),
+                Run(Checkpoint),
+                Run(Kill),
+                Run(FollowTable(0, lookup, true)),
+                At(at, Delete(0)),
+            ],
+        );
+    }
+}
