@@ -68,7 +68,16 @@ pub(super) fn check_segments(
         manifest.lost = manifest_file::lost_segments(fs, dir, evidence)?;
     }
     manifest.lost = without_returned(source, manifest.lost)?;
-    if let Some((lost, damage)) = worst_loss(source, &manifest.lost)? {
+    let worst = worst_loss(source, &manifest.lost)?;
+    // That has listed the segments again, and the owner may have replaced the whole log meanwhile. The reader then starts again.
+    if !is_owner
+        && let Some((lost, Damage::Missing)) = worst
+        && !manifest_file::lost_segments(fs, dir, evidence)?.contains(lost)
+    {
+        let changed = std::io::Error::from_raw_os_error(libc::ENOENT);
+        return Err(Error::from_io("list", dir, &changed).into());
+    }
+    if let Some((lost, damage)) = worst {
         let text = format!("it has lost {lost}, which klog did not delete");
         if let Err(interrupt) = apply_verdict(source, damage, lost.offsets.start, &text) {
             if is_owner && evidence == Evidence::LeftoverIndexes {
