@@ -162,6 +162,13 @@ impl Loader<'_> {
                 "only the last segment is recovered without syncs"
             );
             self.files = LoadedFiles::Inherited;
+            // The killed owner may have just assigned the topic id, which must stay once it is seen.
+            if crate::io::exists(
+                &**self.fs,
+                &self.dir.join(crate::format::partition_metadata::FILE),
+            )? {
+                self.fs.sync_dir(self.dir)?;
+            }
         }
         let needs_sync = verified.is_synced || !keeps_all_data;
         let (writer, recovery) = segment.accept(verified, &aborted)?;
