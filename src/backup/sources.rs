@@ -22,6 +22,7 @@ use crate::format::{marker, meta_properties};
 use crate::inspect::view::{Base, Listing, LiveDir, View, holders, partitions};
 use crate::inspect::{Selection, inventory};
 use crate::io::{EntryKind, FileSystem, ManualClock, ReadOnlyFs, exists};
+use crate::log::verdict::Policy;
 use crate::log::{
     CorruptionRules, Custody, DirHealth, Finding, FindingKind, LoadNotes, Log, Shared, Shutdown,
     missing_tail,
@@ -139,7 +140,7 @@ impl<'a> Sources<'a> {
             .iter()
             .map(|dir| Owner::of(&**base, dir))
             .collect::<Result<_>>()?;
-        let policy = crate::log::verdict::Policy::of_journal(&config.broker);
+        let policy = Policy::of_journal(&config.broker);
         for dir in dirs {
             crate::log::check_journal(&**base, dir, policy)?;
         }

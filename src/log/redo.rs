@@ -495,9 +495,7 @@ pub(crate) fn complete_writes(
     if policy == Policy::Fail
         && let Some(Finding { text, .. }) = redo.rejections().next()
     {
-        let text = format!(
-            "{text}; nothing is changed because klog.on.corruption=fail; run `klog recover` to accept this"
-        );
+        let text = format!("{text}; {CURES}");
         return Err(Error::new(ErrorKind::CorruptState, text).in_file(&path));
     }
     // Parts that seem present are written too: after a failed sync, only the page cache may have them.

@@ -52,10 +52,8 @@ impl Policy {
     /// The policy of a log with this `config`, if `klog.on.corruption` is `stated` or not.
     pub(crate) fn of(stated: Option<OnCorruption>, config: &LogConfig, is_replica: bool) -> Self {
         match stated {
-            Some(OnCorruption::Truncate) => Self::Kafka,
-            Some(OnCorruption::Fail) => Self::Fail,
             Some(OnCorruption::Salvage) if is_replica => Self::Refetch,
-            Some(OnCorruption::Salvage) => Self::Salvage,
+            Some(stated) => Self::stated(stated),
             None if config.rules.follows_kafka || config.deletion.is_brokers => Self::Kafka,
             None => Self::FailIfProven,
         }
@@ -64,12 +62,18 @@ impl Policy {
     /// The policy for the journal of a directory.
     pub(crate) fn of_journal(config: &BrokerConfig) -> Self {
         match config.stated_on_corruption() {
-            Some(OnCorruption::Truncate) => Self::Kafka,
-            Some(OnCorruption::Fail) => Self::Fail,
-            Some(OnCorruption::Salvage) => Self::Salvage,
+            Some(stated) => Self::stated(stated),
             None if config.is_stores() => Self::Fail,
             None if config.follows_kafka => Self::Kafka,
             None => Self::FailIfProven,
+        }
+    }
+
+    fn stated(on_corruption: OnCorruption) -> Self {
+        match on_corruption {
+            OnCorruption::Truncate => Self::Kafka,
+            OnCorruption::Fail => Self::Fail,
+            OnCorruption::Salvage => Self::Salvage,
         }
     }
 

@@ -21,7 +21,9 @@ use super::{Attempt, Interrupt, LoadedFiles, Loader, Restart, finish_recovered};
 use crate::error::{ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader};
 use crate::format::names::SegmentFileKind;
+use crate::format::partition_metadata;
 use crate::format::txn_index::AbortedTxn;
+use crate::io::exists;
 use crate::log::corruption_rules::ActiveScan;
 use crate::log::producer_log::{Durability, ProducerLog, RebuildRange};
 use crate::log::{FindingKind, Shutdown};
@@ -163,10 +165,7 @@ impl Loader<'_> {
             );
             self.files = LoadedFiles::Inherited;
             // The killed owner may have just assigned the topic id, which must stay once it is seen.
-            if crate::io::exists(
-                &**self.fs,
-                &self.dir.join(crate::format::partition_metadata::FILE),
-            )? {
+            if exists(&**self.fs, &self.dir.join(partition_metadata::FILE))? {
                 self.fs.sync_dir(self.dir)?;
             }
         }
@@ -202,7 +201,8 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// Chooses where the scan starts: after the `synced` part if there is one, otherwise at the start of the segment.
+    /// Chooses where the scan starts: after the `synced` part if there is one, otherwise at the start of the segment. The `log_start` of
+    /// the result matters only to a log that follows Kafka, because any other rebuilds its producers from its first segment.
     fn scan_start(
         &self,
         segment: &Segment,
