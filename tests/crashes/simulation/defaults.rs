@@ -33,6 +33,8 @@ pub(super) struct Choices {
     pub(super) key: Defaults,
     /// The key of the next start, and whether that start is the last one to state it.
     next: (Defaults, bool),
+    /// Whether any owner has followed Kafka.
+    pub(super) has_followed_kafka: bool,
 }
 
 impl Choices {
@@ -40,6 +42,7 @@ impl Choices {
         Self {
             key,
             next: (key, false),
+            has_followed_kafka: key == Defaults::Kafka,
         }
     }
 
@@ -50,6 +53,7 @@ impl Choices {
     /// Call this before each attempt to start.
     pub(super) fn begin_start(&mut self) {
         self.key = self.next.0;
+        self.has_followed_kafka |= self.follows_kafka();
         if self.next.1 {
             self.next = (Defaults::Unstated, false);
         }

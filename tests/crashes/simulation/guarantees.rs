@@ -191,22 +191,27 @@ impl World {
     }
 
     pub(super) fn set_limit(&mut self, limit: u64) -> Checked {
+        // The close may compact, and so merge segments.
+        let logs: Vec<_> = self
+            .present()
+            .map(|(log, model, handle)| (log, model.dir, handle))
+            .collect();
+        self.close()?;
         // Such a directory may lack the headroom even for a small segment.
         let is_crowded = [0, 1].map(|dir| self.machine.du(dir) > limit * 3 / 4);
         let mut dirs = [0, 1].map(|dir| DirState {
             lacks_headroom: self.machine.du(dir) > full_bytes(limit),
             ..DirState::default()
         });
-        for (log, model, handle) in self.present() {
+        for (log, dir, handle) in logs {
             let segments = handle.segments();
             let sizes = segments
                 .iter()
                 .map(|s| (log, s.base_offset().0, s.size_bytes()));
-            dirs[model.dir]
+            dirs[dir]
                 .older
-                .extend(sizes.filter(|(.., bytes)| *bytes > limit / 16 || is_crowded[model.dir]));
+                .extend(sizes.filter(|(.., bytes)| *bytes > limit / 16 || is_crowded[dir]));
         }
-        self.close()?;
         (self.limit, self.dirs) = (Some(limit), dirs);
         Ok(())
     }

@@ -275,6 +275,10 @@ impl World {
     ) -> Checked {
         let mut findings = self.owner.report.iter();
         let was_reported = findings.any(|finding| finding.partition == Some(partition(log)));
+        // Kafka forgets a producer whose last batch was deleted. Only a snapshot has it, so corruption can take it too.
+        let may_forget_producers = self.choices.has_followed_kafka
+            || self.has_corruption(log)
+            || !self.corrupt_files.is_empty();
         let doubt = &mut self.doubts[log];
         let (mut truncated, restarted) = (doubt.truncated_from.take(), doubt.restarted_at.take());
         let model = self.model(log);
@@ -300,8 +304,7 @@ impl World {
                 commit.acknowledged = commit.synced;
             }
         }
-        if loss > Loss::Nothing {
-            // As in Kafka, a load may forget a producer whose last batch was deleted.
+        if loss > Loss::Nothing && may_forget_producers {
             model
                 .producers
                 .retain(|_, last| last.last_batch.start >= found.start);

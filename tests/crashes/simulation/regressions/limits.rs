@@ -204,3 +204,30 @@ fn splits_that_free_nothing_do_not_use_up_the_relief_reserve() {
         ],
     );
 }
+
+#[test]
+fn a_segment_that_the_last_close_has_merged_is_older_than_the_limit() {
+    let stream = |appends, key, via, lag| {
+        let records = keyed(1, key, 100_000);
+        let lag = Some(lag);
+        Run(Stream(
+            0,
+            Load {
+                logs: 1,
+                appends,
+                records,
+                via,
+                lag,
+            },
+        ))
+    };
+    check(
+        &[FullSize, Defaults, Logs(16), Keys(100_000)],
+        &[
+            Run(Configure(0, "cleanup.policy", "compact")),
+            stream(94, 1000, Via::Encoded, 5),
+            Run(Limit(10)),
+            stream(115, 500, Builder, 1),
+        ],
+    );
+}
