@@ -19,7 +19,7 @@ public final class CancelToken implements AutoCloseable {
         Frame frame = Frame.take();
         try {
             frame.check(Library.calls().cancelCreate(frame.number(), frame.error()));
-            handle = new Handle(this, frame.numberValue(), null, id -> Library.calls().cancelClose(id));
+            handle = Handle.reclaimable(this, frame.numberValue(), null, id -> Library.calls().cancelClose(id));
         } finally {
             frame.give();
         }
@@ -28,6 +28,7 @@ public final class CancelToken implements AutoCloseable {
     /** Cancels current and future calls that use the token. Thread-safe. */
     public void cancel() {
         Frame.checkPlain(Library.calls().cancelFire(handle.id));
+        Reachability.fence(this);
         cancelled = true;
         signal.end();
         parked.forEach(wait -> wait.end(Status.CANCELLED.code(), -1));
@@ -50,7 +51,12 @@ public final class CancelToken implements AutoCloseable {
         handle.close();
     }
 
-    static long id(CancelToken token) {
-        return token == null ? 0 : token.handle.id;
+    /** The handle, which is not reclaimed during the frame's call; 0 for null. */
+    static long id(Frame frame, CancelToken token) {
+        if (token == null) {
+            return 0;
+        }
+        frame.keep(token);
+        return token.handle.id;
     }
 }

@@ -128,7 +128,7 @@ public final class CleanOptions {
         frame.inLong(Layout.CLEAN_OPTIONS_IO_BYTES_PER_SECOND, o.ioBytesPerSecond);
         frame.inInt(Layout.CLEAN_OPTIONS_MAX_LOGS, o.maxLogs);
         frame.inLong(Layout.CLEAN_OPTIONS_TIMEOUT_MS, o.timeoutMs);
-        frame.inLong(Layout.CLEAN_OPTIONS_CANCEL, CancelToken.id(o.cancel));
+        frame.inLong(Layout.CLEAN_OPTIONS_CANCEL, CancelToken.id(frame, o.cancel));
         frame.inLong(Layout.CLEAN_OPTIONS_FIRST_DIRTY_OFFSET, o.firstDirtyOffset);
         return address;
     }

@@ -5,6 +5,7 @@ import java.time.Duration;
 import java.util.ConcurrentModificationException;
 import java.util.Iterator;
 import java.util.NoSuchElementException;
+import java.util.Set;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
@@ -56,7 +57,13 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         waits = manager.waits;
         truncations = manager.truncations;
         this.log = log;
-        handle = new Handle(this, id, manager.children, cursor -> Library.calls().cursorClose(cursor));
+        // The closer must not refer to this object, or it is never collected.
+        AtomicReference<Wait> currentWait = waiting;
+        Set<AtomicReference<Wait>> cursorWaits = waits.ofCursors;
+        handle = Handle.reclaimable(this, id, manager.children, cursor -> {
+            Library.calls().cursorClose(cursor);
+            cursorWaits.remove(currentWait);
+        });
         endKind = options.end();
         minBytes = options.minBytes();
         try {
@@ -70,10 +77,16 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
 
     /** The position after a move to an offset. Only the library knows what a negative one stands for. */
     private long resolve(long offset) {
-        return offset >= 0 ? offset : Call.number((calls, frame) -> calls.cursorPosition(handle.id, frame.number(), frame.error()));
+        return offset >= 0 ? offset : Call.number((calls, frame) -> calls.cursorPosition(id(frame), frame.number(), frame.error()));
     }
 
     long id() {
+        return handle.id;
+    }
+
+    /** The handle, which is not reclaimed during the frame's call. */
+    private long id(Frame frame) {
+        frame.keep(this);
         return handle.id;
     }
 
@@ -191,7 +204,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
                 truncationsSeen = truncations.get();
                 long out = frame.out(Layout.READ_RESULT_SIZE);
                 DirectBuffer output = memory.output(frame);
-                int status = Library.calls().cursorNextPacked(handle.id, output.address, memory.capacity(), out, frame.error());
+                int status = Library.calls().cursorNextPacked(id(frame), output.address, memory.capacity(), out, frame.error());
                 if (status == 0 && frame.outInt(Layout.READ_RESULT_RECORDS) > 0) {
                     end = (int) frame.outLong(Layout.READ_RESULT_BYTES);
                     memory.receive(output, end);
@@ -223,7 +236,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         try {
             truncationsSeen = truncations.get();
             long out = frame.out(Layout.READ_RESULT_SIZE);
-            resumeIfTruncated(Library.calls().cursorNext(handle.id, 0, 0, out, frame.error()), frame);
+            resumeIfTruncated(Library.calls().cursorNext(id(frame), 0, 0, out, frame.error()), frame);
         } finally {
             frame.give();
             busy.set(false);
@@ -278,7 +291,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         enter();
         Frame frame = Frame.take();
         try {
-            frame.check(Library.calls().cursorSeek(handle.id, target, frame.error()));
+            frame.check(Library.calls().cursorSeek(id(frame), target, frame.error()));
             discardBuffer();
             position = resolve(target);
         } finally {
@@ -302,9 +315,9 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         enter();
         Frame frame = Frame.take();
         try {
-            frame.check(Library.calls().cursorSeekTail(handle.id, count, frame.error()));
+            frame.check(Library.calls().cursorSeekTail(id(frame), count, frame.error()));
             discardBuffer();
-            frame.check(Library.calls().cursorPosition(handle.id, frame.number(), frame.error()));
+            frame.check(Library.calls().cursorPosition(id(frame), frame.number(), frame.error()));
             position = frame.numberValue();
         } finally {
             frame.give();
@@ -334,11 +347,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
      * @return the count; 0 for any other cursor
      */
     public long skipped() {
-        try {
-            return Call.number((calls, frame) -> calls.cursorSkipped(handle.id, frame.number(), frame.error()));
-        } finally {
-            Reachability.fence(this);
-        }
+        return Call.number((calls, frame) -> calls.cursorSkipped(id(frame), frame.number(), frame.error()));
     }
 
     /**
@@ -382,7 +391,6 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     @Override
     public void close() {
         if (handle.close()) {
-            waits.ofCursors.remove(waiting);
             Wait wait = waiting.get();
             if (wait != null) {
                 wait.cancel(Status.CLOSED);

@@ -11,7 +11,7 @@ public final class EventStream implements AutoCloseable {
     private final Handle handle;
 
     EventStream(Handle.Children siblings, long id) {
-        handle = new Handle(this, id, siblings, events -> Library.calls().eventsClose(events));
+        handle = Handle.reclaimable(this, id, siblings, events -> Library.calls().eventsClose(events));
     }
 
     /**
@@ -20,7 +20,11 @@ public final class EventStream implements AutoCloseable {
      * @return the events; may be empty
      */
     public List<KlogEvent> poll() {
-        return poll(handle.id, 0, 0);
+        try {
+            return poll(handle.id, 0, 0);
+        } finally {
+            Reachability.fence(this);
+        }
     }
 
     /** Returns the queued events of a native stream, waiting up to timeoutMs (-1: no limit) for the first. */

@@ -3,6 +3,7 @@ package io.klog;
 import java.lang.ref.PhantomReference;
 import java.lang.ref.Reference;
 import java.lang.ref.ReferenceQueue;
+import java.util.HashSet;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -11,20 +12,20 @@ import java.util.function.LongConsumer;
 import java.util.logging.Level;
 
 /**
- * A handle of the library, and the object of Java's that has it. It is closed once, by the object or with its manager.
+ * A handle of the library, which a Java object owns. It is closed once: by its owner, with its parent, or after a collection.
  *
- * <p>Where the garbage collector takes an object whose handle is open that is an alarm: it is counted, and the first one is
- * logged. A log's handle is also closed then, which has no effect on the log. Other handles stay open.
+ * <p>An owner that is garbage collected while open is counted, and the first one is logged. Its handle is closed only if it is
+ * {@link #reclaimable}. Java 8 has no java.lang.ref.Cleaner, so this class has its own thread, which runs while any handle is open.
  */
 final class Handle extends PhantomReference<Object> {
     private static final ReferenceQueue<Object> COLLECTED = new ReferenceQueue<>();
-    /** All that are open: a phantom reference has to be reachable to be told of. */
-    private static final Set<Handle> OPEN = ConcurrentHashMap.newKeySet();
+    /** A phantom reference must be reachable to be enqueued. The class's monitor guards this set and {@link #cleaner}. */
+    private static final Set<Handle> OPEN = new HashSet<>();
     private static final AtomicLong LEAKED = new AtomicLong();
+    private static Thread cleaner;
 
     final long id;
     private final String what;
-    private final boolean isReclaimed;
     private final Children parent;
     private final LongConsumer closer;
     private final AtomicBoolean closed = new AtomicBoolean();
@@ -46,26 +47,40 @@ final class Handle extends PhantomReference<Object> {
         }
     }
 
-    /** Of an object; parent may be null. The closer is called once, with the id. */
+    /** The parent may be null. The closer is called once, with the id, and must not refer to the owner. */
     Handle(Object owner, long id, Children parent, LongConsumer closer) {
         super(owner, COLLECTED);
         this.id = id;
         this.what = owner.getClass().getSimpleName();
-        this.isReclaimed = owner instanceof KlogLog;
         this.parent = parent;
         this.closer = closer;
         opened = Klog.DEBUG ? new Throwable(what + " was opened here") : null;
-        leaked();
-        OPEN.add(this);
+        // Threads that open handles help the cleaner, so that they cannot outpace it.
+        for (Reference<?> next = COLLECTED.poll(); next != null; next = COLLECTED.poll()) {
+            ((Handle) next).collected();
+        }
+        register(this);
         if (parent != null) {
             parent.open.add(this);
             if (parent.over) {
                 close();
             }
         }
+        Reachability.fence(owner);
     }
 
-    /** Sets an action for the case that the owner is collected while open. It must not refer to the owner. */
+    /**
+     * Creates a handle that is also closed when its owner is collected. The closer must only release resources. The owner must stay
+     * reachable during each call that uses the id: see {@link Frame#keep}.
+     */
+    static Handle reclaimable(Object owner, long id, Children parent, LongConsumer closer) {
+        Handle handle = new Handle(owner, id, parent, closer);
+        handle.whenCollected(handle::close);
+        Reachability.fence(owner);
+        return handle;
+    }
+
+    /** Replaces the action for the case that the owner is collected while open. It may be null, and must not refer to the owner. */
     void whenCollected(Runnable action) {
         whenCollected = action;
     }
@@ -79,37 +94,79 @@ final class Handle extends PhantomReference<Object> {
         if (!closed.compareAndSet(false, true)) {
             return false;
         }
-        OPEN.remove(this);
+        clear();
+        unregister(this);
         if (parent != null) {
             parent.open.remove(this);
         }
-        clear();
         closer.accept(id);
         return true;
     }
 
-    /** How many were collected open by now. */
-    static long leaked() {
-        for (Reference<?> next = COLLECTED.poll(); next != null; next = COLLECTED.poll()) {
-            Handle handle = (Handle) next;
-            if (OPEN.remove(handle) && LEAKED.incrementAndGet() == 1) {
-                Loggers.of(null).log(Level.WARNING, "a " + handle.what + " was not closed before it was collected; "
-                        + (handle.opened == null ? "-Dklog.debug=true tells where it was opened; " : "")
-                        + "further ones are only counted (Klog.leaks())", handle.opened);
-            }
-            if (handle.whenCollected != null) {
-                handle.whenCollected.run();
-            }
-            if (handle.isReclaimed) {
-                handle.close();
+    private void collected() {
+        if (!unregister(this)) {
+            return;
+        }
+        if (LEAKED.incrementAndGet() == 1) {
+            Loggers.of(null).log(Level.WARNING, "a " + what + " was not closed before it was collected; "
+                    + (opened == null ? "-Dklog.debug=true tells where it was opened; " : "")
+                    + "further ones are only counted (Klog.leaks())", opened);
+        }
+        if (whenCollected != null) {
+            whenCollected.run();
+        }
+    }
+
+    private static synchronized void register(Handle handle) {
+        OPEN.add(handle);
+        if (cleaner == null || !cleaner.isAlive()) {
+            try {
+                cleaner = new Thread(Handle::clean, "klog-cleaner");
+                cleaner.setDaemon(true);
+                cleaner.setContextClassLoader(null);
+                cleaner.start();
+            } catch (RuntimeException | OutOfMemoryError noThread) {
+                // The next handle tries again.
+                cleaner = null;
             }
         }
+    }
+
+    /** Returns false if the handle was not registered. */
+    private static synchronized boolean unregister(Handle handle) {
+        boolean wasOpen = OPEN.remove(handle);
+        if (OPEN.isEmpty()) {
+            // Wakes the cleaner, so that it ends and does not keep the class loader.
+            handle.enqueue();
+        }
+        return wasOpen;
+    }
+
+    private static void clean() {
+        try {
+            while (!retireIfIdle()) {
+                ((Handle) COLLECTED.remove()).collected();
+            }
+        } catch (InterruptedException stopped) {
+            // The next handle starts another cleaner.
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    private static synchronized boolean retireIfIdle() {
+        if (OPEN.isEmpty()) {
+            cleaner = null;
+        }
+        return cleaner == null;
+    }
+
+    /** The number of owners that were collected while open. */
+    static long leaked() {
         return LEAKED.get();
     }
 
-    /** Begins to count anew, for tests of the alarm itself. */
+    /** Resets the count, for tests. */
     static void forgetLeaks() {
-        leaked();
         LEAKED.set(0);
     }
 }

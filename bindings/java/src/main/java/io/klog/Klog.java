@@ -41,8 +41,12 @@ public final class Klog {
     }
 
     /**
-     * The number of managers, logs, cursors, views, tokens and event streams that were garbage collected while open.
-     * The first is logged; {@code -Dklog.debug=true} adds where it was opened.
+     * The number of objects that were garbage collected while open. The first is logged; {@code -Dklog.debug=true} adds where it
+     * was opened.
+     *
+     * <p>A collected log, cursor, table, write batch, event stream or cancel token is then released, and so is a view unless
+     * {@link View#buffer()} was called. A manager, store, subscription or {@link KlogJob} stays open. Do not rely on the collector to
+     * release resources in time: native memory does not trigger a collection.
      *
      * @return 0 in a program that closes what it opens
      */

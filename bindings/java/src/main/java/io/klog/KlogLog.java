@@ -37,7 +37,7 @@ public final class KlogLog implements AutoCloseable {
         // The closer must not refer to this object, or it is never collected.
         GroupCommit flushes = new GroupCommit(manager.groupCommits, id);
         groupCommit = flushes;
-        handle = new Handle(this, id, manager.children, log -> {
+        handle = Handle.reclaimable(this, id, manager.children, log -> {
             flushes.close(Deadline.in(null));
             Library.calls().logClose(log);
         });
@@ -319,7 +319,7 @@ public final class KlogLog implements AutoCloseable {
         boolean waits = timeoutMs == -1 || timeoutMs > 0;
         try {
             Call.run((calls, frame) ->
-                    calls.waitForSpace(id(frame), bytes, waits ? 0 : timeoutMs, CancelToken.id(cancel), frame.error()));
+                    calls.waitForSpace(id(frame), bytes, waits ? 0 : timeoutMs, CancelToken.id(frame, cancel), frame.error()));
         } catch (KlogException full) {
             if (!waits || full.status() != Status.TIMED_OUT || !manager.waits.awaitOrCancel(
                     new Wait(this, bytes, Deadline.in(timeoutMs < 0 ? null : Duration.ofMillis(timeoutMs))), cancel)) {
@@ -725,7 +725,7 @@ public final class KlogLog implements AutoCloseable {
      * @param cancel ends it as the timeout does; null for none
      */
     public void moveTo(int dir, long timeoutMs, CancelToken cancel) {
-        Call.run((calls, frame) -> calls.logMove(id(frame), dir, timeoutMs, CancelToken.id(cancel), frame.error()));
+        Call.run((calls, frame) -> calls.logMove(id(frame), dir, timeoutMs, CancelToken.id(frame, cancel), frame.error()));
     }
 
     /** Deletes the log immediately. Its files are removed later. */

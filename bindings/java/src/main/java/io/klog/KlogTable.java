@@ -13,12 +13,18 @@ public final class KlogTable implements AutoCloseable {
     /** The expected offset of a key that has no record, or whose latest record is a tombstone. */
     public static final long KEY_ABSENT = Layout.KEY_ABSENT;
 
-    final Handle handle;
+    private final Handle handle;
     private final Handle.Children siblings;
 
     KlogTable(Handle.Children siblings, long id) {
         this.siblings = siblings;
-        handle = new Handle(this, id, siblings, table -> Library.calls().tableClose(table));
+        handle = Handle.reclaimable(this, id, siblings, table -> Library.calls().tableClose(table));
+    }
+
+    /** The handle, which is not reclaimed during the frame's call. */
+    long id(Frame frame) {
+        frame.keep(this);
+        return handle.id;
     }
 
     /**
@@ -30,7 +36,7 @@ public final class KlogTable implements AutoCloseable {
     public TableRecord get(byte[] key) {
         Objects.requireNonNull(key, "key");
         return TableRecord.read((frame, buffer, out) -> Library.calls().tableGet(
-                handle.id, frame.put(key), key.length, buffer.address, buffer.capacity(), 0, out, frame.error()));
+                id(frame), frame.put(key), key.length, buffer.address, buffer.capacity(), 0, out, frame.error()));
     }
 
     /**
@@ -39,7 +45,7 @@ public final class KlogTable implements AutoCloseable {
      * @return the number of keys that are not absent
      */
     public long count() {
-        return Call.number((calls, frame) -> calls.tableCount(handle.id, frame.number(), frame.error()));
+        return Call.number((calls, frame) -> calls.tableCount(id(frame), frame.number(), frame.error()));
     }
 
     /**
@@ -48,7 +54,7 @@ public final class KlogTable implements AutoCloseable {
      * @return the new object, which the caller must close
      */
     public TableCursor cursor() {
-        return new TableCursor(siblings, Call.number((calls, frame) -> calls.tableCursorOpen(handle.id, frame.number(), frame.error())));
+        return new TableCursor(siblings, Call.number((calls, frame) -> calls.tableCursorOpen(id(frame), frame.number(), frame.error())));
     }
 
     /**
@@ -67,7 +73,7 @@ public final class KlogTable implements AutoCloseable {
         Objects.requireNonNull(key, "key");
         Frame frame = Frame.take();
         try {
-            int status = Library.calls().tableAppendIfPacked(handle.id, log.id(frame), frame.put(key), key.length, expectedOffset,
+            int status = Library.calls().tableAppendIfPacked(id(frame), log.id(frame), frame.put(key), key.length, expectedOffset,
                     batch.packed(frame), batch.sizeInBytes(), AppendOptions.in(frame, options), frame.out(Layout.APPEND_RESULT_SIZE),
                     frame.error());
             return LogAppends.result(status, frame);

@@ -53,7 +53,7 @@ interface StoreCall {
         long timeoutMs = Deadline.in(timeout).leftMs();
         try (CancelToken cancel = new CancelToken()) {
             FutureTask<Long> task = new FutureTask<>(
-                    () -> Call.number((calls, frame) -> call.with(calls, frame, in(frame, timeoutMs, CancelToken.id(cancel), 0))));
+                    () -> Call.number((calls, frame) -> call.with(calls, frame, in(frame, timeoutMs, CancelToken.id(frame, cancel), 0))));
             Thread thread = new Thread(task, "klog-call");
             thread.start();
             join(thread, cancel::cancel);

@@ -197,7 +197,7 @@ final class StoreEvents {
                     // Once the token of a worker's receive is fired, its answers no longer wait for the owner without a limit.
                     int status = stop == null || signal == space ? Interruption.call(marked, frame, limitMs, flags, null)
                             : call.with(Library.calls(), frame,
-                                    StoreCall.in(frame, limitMs, CancelToken.id(stop), stop.signal::hasEnded, flags));
+                                    StoreCall.in(frame, limitMs, CancelToken.id(frame, stop), stop.signal::hasEnded, flags));
                     if (status == Status.CANCELLED.code()) {
                         StoreCall.checkInterrupt();
                     }

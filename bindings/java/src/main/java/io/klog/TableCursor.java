@@ -12,7 +12,13 @@ public final class TableCursor implements AutoCloseable, Iterable<TableRecord> {
     private TableRecord ahead;
 
     TableCursor(Handle.Children siblings, long id) {
-        handle = new Handle(this, id, siblings, cursor -> Library.calls().tableCursorClose(cursor));
+        handle = Handle.reclaimable(this, id, siblings, cursor -> Library.calls().tableCursorClose(cursor));
+    }
+
+    /** The handle, which is not reclaimed during the frame's call. */
+    private long id(Frame frame) {
+        frame.keep(this);
+        return handle.id;
     }
 
     /**
@@ -29,7 +35,7 @@ public final class TableCursor implements AutoCloseable, Iterable<TableRecord> {
     private TableRecord peek() {
         if (ahead == null) {
             ahead = TableRecord.read((frame, buffer, out) ->
-                    Library.calls().tableCursorNext(handle.id, buffer.address, buffer.capacity(), 0, out, frame.error()));
+                    Library.calls().tableCursorNext(id(frame), buffer.address, buffer.capacity(), 0, out, frame.error()));
         }
         return ahead;
     }

@@ -41,7 +41,7 @@ public final class TableOptions {
         }
         long address = frame.in(Layout.TABLE_OPTIONS_SIZE);
         frame.inLong(Layout.TABLE_OPTIONS_MAX_BYTES, options.maxBytes);
-        frame.inLong(Layout.TABLE_OPTIONS_CANCEL, CancelToken.id(options.cancel));
+        frame.inLong(Layout.TABLE_OPTIONS_CANCEL, CancelToken.id(frame, options.cancel));
         return address;
     }
 }

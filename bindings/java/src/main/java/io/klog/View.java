@@ -19,7 +19,7 @@ public final class View implements AutoCloseable {
     private final Handle handle;
 
     private View(long id, Pinned pinned, Frame frame) {
-        handle = new Handle(this, id, null, view -> Library.calls().viewClose(view));
+        handle = Handle.reclaimable(this, id, null, view -> Library.calls().viewClose(view));
         this.pinned = pinned;
         firstOffset = frame.outLong(Layout.VIEW_INFO_FIRST_OFFSET);
         nextOffset = frame.outLong(Layout.VIEW_INFO_NEXT_OFFSET);
@@ -47,10 +47,14 @@ public final class View implements AutoCloseable {
 
     /**
      * The batches, for reading. {@code MemorySegment.ofBuffer} makes a segment of it that ends with this view too.
+     * After this call only {@link #close()} releases the view; the garbage collector no longer does.
      *
      * @return always the same buffer; empty if there was nothing to read
      */
     public ByteBuffer buffer() {
+        // The buffer can outlive this object, and the collector must not unmap memory that is in use.
+        handle.whenCollected(null);
+        Reachability.fence(this);
         return pinned.bytes();
     }
 

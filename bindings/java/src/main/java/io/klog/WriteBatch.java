@@ -11,7 +11,13 @@ public final class WriteBatch implements AutoCloseable {
     private int failedItem = -1;
 
     WriteBatch(Handle.Children siblings, long id) {
-        handle = new Handle(this, id, siblings, batch -> Library.calls().writeBatchClose(batch));
+        handle = Handle.reclaimable(this, id, siblings, batch -> Library.calls().writeBatchClose(batch));
+    }
+
+    /** The handle, which is not reclaimed during the frame's call. */
+    private long id(Frame frame) {
+        frame.keep(this);
+        return handle.id;
     }
 
     /**
@@ -23,7 +29,7 @@ public final class WriteBatch implements AutoCloseable {
      */
     public WriteBatch append(KlogLog log, RecordBatchBuilder records) {
         Call.run((calls, frame) ->
-                calls.writeBatchAppendPacked(handle.id, log.id(frame), records.packed(frame), records.sizeInBytes(), frame.error()));
+                calls.writeBatchAppendPacked(id(frame), log.id(frame), records.packed(frame), records.sizeInBytes(), frame.error()));
         return this;
     }
 
@@ -38,7 +44,7 @@ public final class WriteBatch implements AutoCloseable {
     public WriteBatch commitOffset(KlogLog log, String group, long nextOffset) {
         Objects.requireNonNull(group, "group");
         Call.run((calls, frame) ->
-                calls.writeBatchCommitOffset(handle.id, log.id(frame), frame.put(group), frame.length(), nextOffset, frame.error()));
+                calls.writeBatchCommitOffset(id(frame), log.id(frame), frame.put(group), frame.length(), nextOffset, frame.error()));
         return this;
     }
 
@@ -50,7 +56,7 @@ public final class WriteBatch implements AutoCloseable {
      * @return this batch
      */
     public WriteBatch expectEnd(KlogLog log, long offset) {
-        Call.run((calls, frame) -> calls.writeBatchExpectEnd(handle.id, log.id(frame), offset, frame.error()));
+        Call.run((calls, frame) -> calls.writeBatchExpectEnd(id(frame), log.id(frame), offset, frame.error()));
         return this;
     }
 
@@ -67,7 +73,7 @@ public final class WriteBatch implements AutoCloseable {
     public WriteBatch expectKey(KlogTable table, KlogLog log, byte[] key, long expectedOffset) {
         Objects.requireNonNull(key, "key");
         Call.run((calls, frame) -> calls.writeBatchExpectKey(
-                handle.id, table.handle.id, log.id(frame), frame.put(key), key.length, expectedOffset, frame.error()));
+                id(frame), table.id(frame), log.id(frame), frame.put(key), key.length, expectedOffset, frame.error()));
         return this;
     }
 
@@ -80,7 +86,7 @@ public final class WriteBatch implements AutoCloseable {
      */
     public void write() {
         Call.run((calls, frame) -> {
-            int status = calls.write(handle.id, frame.number(), frame.error());
+            int status = calls.write(id(frame), frame.number(), frame.error());
             failedItem = (int) frame.numberValue();
             return status;
         });
@@ -104,7 +110,7 @@ public final class WriteBatch implements AutoCloseable {
     public AppendResult result(int item) {
         Frame frame = Frame.take();
         try {
-            int status = Library.calls().writeBatchResult(handle.id, item, frame.out(Layout.APPEND_RESULT_SIZE), frame.error());
+            int status = Library.calls().writeBatchResult(id(frame), item, frame.out(Layout.APPEND_RESULT_SIZE), frame.error());
             return LogAppends.result(status, frame);
         } finally {
             frame.give();
@@ -117,7 +123,7 @@ public final class WriteBatch implements AutoCloseable {
      * @return this batch
      */
     public WriteBatch clear() {
-        Call.run((calls, frame) -> calls.writeBatchClear(handle.id, frame.error()));
+        Call.run((calls, frame) -> calls.writeBatchClear(id(frame), frame.error()));
         return this;
     }
 

@@ -1,10 +1,14 @@
 package io.klog;
 
+import static org.junit.jupiter.api.Assertions.assertFalse;
+
 import java.io.IOException;
 import java.lang.ref.PhantomReference;
 import java.lang.ref.ReferenceQueue;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
+import java.util.function.BooleanSupplier;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
 
@@ -21,8 +25,9 @@ public final class LeakGate implements AfterAllCallback {
 
     static void check(String who) throws Exception {
         collect();
-        long leaks = Klog.leaks();
+        // In this order, because the cleaner counts a leak before it closes the handle.
         long handles = openHandles() - 1;
+        long leaks = Klog.leaks();
         if (leaks != 0 || handles != 0) {
             Handle.forgetLeaks();
             throw new AssertionError(who + " left " + handles + " handles open, and " + leaks
@@ -37,6 +42,15 @@ public final class LeakGate implements AfterAllCallback {
         } finally {
             Files.delete(dir);
         }
+    }
+
+    /** Collects garbage until the condition holds. The cleaner works in the background. */
+    static void collectUntil(BooleanSupplier condition) throws InterruptedException {
+        Deadline deadline = Deadline.in(Duration.ofMinutes(2));
+        do {
+            assertFalse(deadline.passed(), "the condition is still false after two minutes of collections");
+            collect();
+        } while (!condition.getAsBoolean());
     }
 
     /** Has all garbage collected, and its references told. What is told of the second time comes behind all of the first. */

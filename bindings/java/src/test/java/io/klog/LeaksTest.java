@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.logging.Handler;
@@ -23,7 +24,7 @@ class LeaksTest {
 
     /** What is logged, for a while. */
     private static final class Told extends Handler implements AutoCloseable {
-        final List<String> messages = new ArrayList<>();
+        final List<String> messages = new CopyOnWriteArrayList<>();
         private final Logger logger = Logger.getLogger("io.klog");
 
         Told() {
@@ -56,20 +57,20 @@ class LeaksTest {
     void whatIsCollectedWithoutACloseIsCountedAndToldOnce() throws Exception {
         try (Told told = new Told(); KlogManager manager = KlogManager.open(dir); KlogLog log = manager.logOrCreate("a", 0)) {
             Handle.forgetLeaks();
+            long handles = manager.info().openHandles();
             List<Long> ids = new ArrayList<>();
             for (int n = 0; n < 3; n++) {
                 ids.add(leak(log));
                 log.cursor(0).close();
             }
-            LeakGate.collect();
+            LeakGate.collectUntil(() -> manager.info().openHandles() == handles);
             assertEquals(3, Klog.leaks());
             assertEquals(1, told.messages.size(), told.messages.toString());
             assertTrue(told.messages.get(0).startsWith("WARNING: a Cursor was not closed"), told.messages.get(0));
             // The suite's own gate sees it too.
             assertThrows(AssertionError.class, () -> LeakGate.check("this test"));
             assertEquals(0, Klog.leaks());
-            // The alarm closes nothing.
-            ids.forEach(id -> assertEquals(0, Library.calls().cursorClose(id)));
+            ids.forEach(id -> assertEquals(Status.STALE_HANDLE.code(), Library.calls().cursorClose(id)));
         }
     }
 

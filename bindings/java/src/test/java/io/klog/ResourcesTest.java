@@ -1,7 +1,6 @@
 package io.klog;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.File;
 import java.nio.file.Path;
@@ -59,9 +58,8 @@ class ResourcesTest {
             for (int n = 0; n < 100; n++) {
                 manager.logOrCreate("a", 0).endOffset();
             }
-            LeakGate.collect();
+            LeakGate.collectUntil(() -> manager.info().openHandles() <= before);
             assertEquals(100, Klog.leaks());
-            assertTrue(manager.info().openHandles() <= before);
             log.append(new byte[1], null);
             assertEquals(1, reached.get());
         } finally {
