@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::lineage::{Ids, Writers};
 use super::listing::Listing;
 use super::{ATTEMPTS_MAX, Attempt, Listed, Refresher, Seen, Stored, gone};
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::format::checkpoint::LOG_START_FILE;
 use crate::io::{FileIdentity, FileSystem, OverlayFs, exists};
 use crate::log::corruption_rules::{CorruptionRules, Custody};
@@ -40,10 +40,22 @@ pub(super) fn load(source: Source<'_>) -> Result<Load> {
         custody: Custody::ReadOnly,
         ..source.rules.clone()
     };
+    let list = || Listing::settled(&**source.fs, source.dir, None, &mut SortedMap::new());
     let mut attempts = 0;
     loop {
         attempts += 1;
-        match load_once(Source { rules, ..source }) {
+        // List the files first, so that the next refresh detects those that are replaced during loading. If the files keep changing, an
+        // empty listing is used, which makes that refresh load the log again.
+        let listing = list().map(Option::unwrap_or_default);
+        let loaded = listing
+            .clone()
+            .and_then(|listing| load_once(Source { rules, ..source }, listing));
+        match loaded {
+            // Loading keeps the manifest that it read first, so a segment that the owner has replaced since then seems lost.
+            Err(e)
+                if e.kind() == ErrorKind::CorruptState
+                    && attempts < ATTEMPTS_MAX
+                    && list().ok().flatten() != listing.ok() => {}
             // Only an error that a concurrent change of the files has caused is worth a retry.
             Err(e) if !e.is_changed_meanwhile() => return Err(e),
             Err(_) if !exists(&**source.fs, source.dir)? => return Err(gone(source.dir)),
@@ -58,11 +70,7 @@ pub(super) fn load(source: Source<'_>) -> Result<Load> {
     }
 }
 
-fn load_once(source: Source<'_>) -> Result<Load> {
-    // List the files first, so that the next refresh detects those that are replaced during loading. If the files keep changing, an empty
-    // listing is used, which makes that refresh load the log again.
-    let listing = Listing::settled(&**source.fs, source.dir, None, &mut SortedMap::new())?
-        .unwrap_or_default();
+fn load_once(source: Source<'_>, listing: Listing) -> Result<Load> {
     let writers = Writers::read(&**source.fs, source.dir)?;
     // Recovery writes to an overlay, which keeps the changes in memory. `showing_locks` lets it see whether the owner is running.
     let overlay = Arc::new(OverlayFs::new(Arc::clone(source.fs)).showing_locks());

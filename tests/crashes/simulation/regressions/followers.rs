@@ -1,8 +1,8 @@
 //! Faults of read-only managers.
 
-use super::super::script::Mode::{Defaults, Logs};
-use super::super::script::Op::FollowTable;
-use super::super::script::{Lookup, Query};
+use super::super::script::Mode::{Defaults, Logs, RollByTime, Ticks};
+use super::super::script::Op::{Consumer, FollowTable, Write};
+use super::super::script::{Act::PollAndCommit, Lookup, Query};
 use super::*;
 
 #[test]
@@ -464,4 +464,30 @@ fn a_log_that_is_deleted_while_a_follower_opens_is_not_lost() {
             ],
         );
     }
+}
+
+#[test]
+fn a_segment_that_is_compacted_after_a_reader_has_read_the_manifest_is_not_lost() {
+    check_around(
+        &[RollByTime, Ticks],
+        &[
+            Run(Configure(0, "cleanup.policy", "compact,delete")),
+            Run(Append(0, keyed(3, 16, 40), Builder, true)),
+            Run(Move(0, None)),
+            At(22, IoError),
+            Run(Consume(0, 1, 3, false)),
+            Run(Follow(1, 0, 1000, true)),
+            Run(Write(0, keyed(2, 29, 120), Some(1), false)),
+            Run(Consumer(0, 0, PollAndCommit(1, true))),
+            Run(Wait(61000)),
+            Run(Tick),
+            Run(Append(0, old(5, 16, 40), Builder, true)),
+            Run(Write(1, keyed(1, 37, 40), Some(1), false)),
+            At(6, IoError),
+            Run(Roll(0)),
+            Run(Follow(1, 1, 8, true)),
+            At(29, Wait(10)),
+            At(1, Compact(0, false)),
+        ],
+    );
 }
