@@ -480,7 +480,7 @@ typedef struct {
     int64_t offset;
     /**
      * Milliseconds since 1970. An append uses it only with KLOG_RECORD_HAS_TIMESTAMP. Without that flag it must be 0 or
-     * KLOG_TIMESTAMP_NOW, and both mean now. In klog_append_one, 0 means 1970.
+     * KLOG_TIMESTAMP_NOW, and both mean now.
      */
     int64_t timestamp_ms;
     /**
@@ -1565,9 +1565,16 @@ klog_status klog_read(klog_log log,
 #define KLOG_READF_FIRST_INCOMPLETE 1
 
 /**
- * Isolation: read up to the log end offset.
+ * The default isolation: a cursor or a get skips aborted records, and reads up to the first open transaction. If that
+ * stops it before the log end, a call that does not wait returns KLOG_ERR_WOULD_BLOCK. For encoded batches, and with
+ * klog.defaults=kafka, this is KLOG_ISOLATION_LOG_END.
  */
-#define KLOG_ISOLATION_LOG_END 0
+#define KLOG_ISOLATION_DECIDED 0
+
+/**
+ * Isolation: read up to the log end offset, with the records of open and aborted transactions.
+ */
+#define KLOG_ISOLATION_LOG_END 3
 
 /**
  * Isolation: read up to the high watermark.
@@ -3144,8 +3151,9 @@ klog_status klog_append_packed(klog_log log,
                                klog_error *err);
 
 /**
- * Appends encoded record batches. The input is not modified, and bytes after the last complete batch are ignored, as
- * in Kafka. Without a complete batch the call appends nothing, and returns KLOG_OK with the offsets -1.
+ * Appends encoded record batches. The input is not modified. If it ends inside a batch, the call appends nothing and
+ * returns KLOG_ERR_CORRUPT_MESSAGE. KLOG_ORIGIN_REPLICATION ignores such a batch instead. If there is nothing to
+ * append, the call returns KLOG_OK with the offsets -1.
  *
  * With KLOG_ORIGIN_CLIENT, pass one batch as a producer sends it, or messages of magic 0 or 1, which are converted to
  * one batch. Every record is validated, and offsets and the leader epoch are assigned. The topic's timestamp type and
@@ -3176,8 +3184,7 @@ klog_status klog_append_batches(klog_log log,
 /**
  * Appends one record without headers and writes its offset to *offset. A null pointer stores a null key or value.
  *
- * timestamp_ms is in milliseconds since 1970, or KLOG_TIMESTAMP_NOW or KLOG_TIMESTAMP_NONE. Unlike in a klog_record, 0 means
- * 1970 and not now, so retention.ms treats such a record as expired.
+ * timestamp_ms is in milliseconds since 1970, or KLOG_TIMESTAMP_NONE. Both 0 and KLOG_TIMESTAMP_NOW mean now.
  *
  * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
  * disk I/O). key and value are required unless their length is 0; offset and err are nullable.
@@ -3846,7 +3853,8 @@ klog_status klog_cursor_resume(klog_log log,
  * isolation is a KLOG_ISOLATION_ constant. Checksums are verified.
  *
  * Returns KLOG_ERR_END at the log end, and if the record was compacted away, is a control record or is hidden by the
- * isolation. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log. *needed receives the buffer size that the record
+ * isolation. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log. With the default isolation, returns
+ * KLOG_ERR_WOULD_BLOCK from the first offset of an open transaction on, and for the last record. *needed receives the buffer size that the record
  * needs; if cap is less, returns KLOG_ERR_BUFFER_TOO_SMALL.
  *
  * The manager keeps the batches of its last 16 gets, up to 8 MiB, so another get from one of them needs no I/O.
@@ -3993,8 +4001,6 @@ klog_status klog_group_commit(klog_log log,
 /**
  * Returns a group's committed offset in the log, or -1 if it has none. If a power cut or a truncation has shortened
  * the log, the offset is lowered with it.
- *
- * Check for -1 before passing the result to klog_delete_records, where -1 deletes every record.
  *
  * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first call, which
  * replays __consumer_offsets. group and offset are required; err is nullable.
@@ -4270,6 +4276,11 @@ klog_status klog_table_cursor_close(klog_table_cursor cursor);
  * A waiter runs one thread while it has such entries.
  */
 #define KLOG_WAIT_SPACE 4
+
+/**
+ * klog_wait_options.kind: wait for the offset at which a cursor with KLOG_ISOLATION_DECIDED stops.
+ */
+#define KLOG_WAIT_DECIDED 5
 
 /**
  * Wait options. Every field except struct_size defaults to zero.
@@ -4846,12 +4857,9 @@ klog_status klog_aborted_txns(klog_log log,
                               klog_error *err);
 
 /**
- * Durably advances the log start offset to before_offset (-1: the high watermark), like DeleteRecords, and writes the
- * result to *log_start_offset. Retention frees the space later. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE above the high
- * watermark.
- *
- * -1 deletes every record below the high watermark. klog_group_fetch returns -1 for a group that has consumed nothing,
- * so do not pass its result unchecked.
+ * Durably advances the log start offset to before_offset, like DeleteRecords, and writes the result to
+ * *log_start_offset. Retention frees the space later. To delete all records, pass the result of klog_log_end_offset.
+ * Returns KLOG_ERR_OFFSET_OUT_OF_RANGE if before_offset is negative or above the high watermark.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). log_start_offset and err are nullable.
  */
@@ -4865,9 +4873,9 @@ klog_status klog_delete_records(klog_log log,
  * Durably truncates the log, so that offset is the next one assigned. The high watermark, recovery point and log start
  * offset are lowered if necessary. *truncated is 1 if anything was removed, otherwise 0.
  *
- * As in Kafka, the whole batch that contains offset is removed, even its records before offset; klog_truncate_exactly
- * refuses to do that. Until the next append, a restart then moves the log end offset back to the end of the last
- * remaining batch.
+ * An offset inside a batch is refused, as by klog_truncate_exactly. Only a replica, or a log under
+ * klog.defaults=kafka, loses that whole batch. Until its next append, a restart then moves its log end offset back to
+ * the end of the last remaining batch.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). truncated and err are nullable.
  */
@@ -4878,8 +4886,8 @@ klog_status klog_truncate_to(klog_log log,
                              klog_error *err);
 
 /**
- * As klog_truncate_to, but never removes a record before offset. If the batch that contains offset has one, changes
- * nothing and returns KLOG_ERR_OFFSET_OUT_OF_RANGE, with the first offset that would be removed in err->offset.
+ * As klog_truncate_to, but never removes a record before offset, even in a replica. If the batch that contains offset
+ * has one, changes nothing and returns KLOG_ERR_OFFSET_OUT_OF_RANGE, with the batch's first offset in err->offset.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). truncated and err are nullable.
  *
@@ -5971,7 +5979,7 @@ klog_status klog_abi_check(uint32_t abi,
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 8261190019004695908
+#define KLOG_LAYOUT_HASH 1005434726330592394
 
 /* ==============================================================================================================
  * 26. Statuses and error flags

@@ -49,7 +49,7 @@ fn read_all(file: &File, buffer: &mut [u8], look: impl Fn(&[u8])) -> u64 {
 
 pub(crate) fn scan_by_klog(log: Arc<Log>, records: u64) -> Work<'static> {
     Box::new(move || {
-        let mut cursor = log.cursor(Offset::ZERO, CursorOptions::default());
+        let mut cursor = log.cursor(Offset::ZERO, CursorOptions::stored());
         let mut count = 0;
         let began = Worked::start();
         loop {

@@ -77,7 +77,7 @@ fn by_klog(data: &Data, dir: &Path, records: u64) -> [f64; 3] {
     let sent = Sent::none_of(records);
     let times = thread::scope(|scope| {
         let reader = scope.spawn(|| {
-            let mut cursor = log.cursor(Offset::ZERO, CursorOptions::default());
+            let mut cursor = log.cursor(Offset::ZERO, CursorOptions::stored());
             let mut times = Vec::new();
             while (times.len() as u64) < records {
                 let found = next_records_waiting(&mut cursor, 1000, 0, &Patience::ENDLESS).unwrap();

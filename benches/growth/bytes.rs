@@ -45,7 +45,7 @@ fn append(dir: &Path, batches: u64) -> f64 {
 
 fn scan(dir: &Path, records: u64) -> f64 {
     let manager = Manager::open(options(dir)).unwrap();
-    let mut cursor = log_of(&manager).cursor(Offset::ZERO, CursorOptions::default());
+    let mut cursor = log_of(&manager).cursor(Offset::ZERO, CursorOptions::stored());
     let mut found = 0;
     let began = Worked::start();
     loop {

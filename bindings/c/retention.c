@@ -43,8 +43,10 @@ int main(int argc, char **argv) {
     must(klog_config_load(create.config, "cleanup.policy=delete", KLOG_NTS, &err), "config");
     must(klog_log_open(manager, "sample-readings", KLOG_NTS, 0, &create, &log, &err), "sample-readings-0");
 
-    /* Retention stops at the first unexpired segment, so discard the records of earlier runs. -1 means all. */
-    must(klog_delete_records(log, -1, NULL, &err), "delete records");
+    /* Retention stops at the first unexpired segment, so discard the records of earlier runs. */
+    int64_t end = 0;
+    must(klog_log_end_offset(log, &end), "end offset");
+    must(klog_delete_records(log, end, NULL, &err), "delete records");
 
     /* Write three segments that are 4, 2 and 0 hours old. A log normally rolls by itself, as its limits require. */
     for (int64_t hours = 4; hours >= 0; hours -= 2) {

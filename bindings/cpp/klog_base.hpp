@@ -486,7 +486,7 @@ inline klog_record plain_record(std::optional<bytes_view> key, std::optional<byt
     record.key_len = key ? key->size() : 0;
     record.value = value ? there(*value) : nullptr;
     record.value_len = value ? value->size() : 0;
-    if (timestamp_ms != KLOG_TIMESTAMP_NOW) {
+    if (timestamp_ms != KLOG_TIMESTAMP_NOW && timestamp_ms != 0) {
         record.timestamp_ms = timestamp_ms;
         record.flags = KLOG_RECORD_HAS_TIMESTAMP;
     }
@@ -600,7 +600,7 @@ public:
         seal();
     }
 
-    /** Adds a record. std::nullopt is a null key or value. KLOG_TIMESTAMP_NOW is the time of the append, and 0 is 1970. */
+    /** Adds a record. std::nullopt is a null key or value. KLOG_TIMESTAMP_NOW and 0 are the time of the append. */
     void add(std::optional<bytes_view> key, std::optional<bytes_view> value, std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW,
              std::initializer_list<Header> headers = {}) {
         add(key, value, timestamp_ms, span<const Header>(headers.begin(), headers.size()));

@@ -78,7 +78,7 @@ struct AppendOptions {
 /** Read options. See klog_read_options. */
 struct ReadOptions {
     std::uint32_t flags = 0;
-    std::uint32_t isolation = KLOG_ISOLATION_LOG_END;
+    std::uint32_t isolation = KLOG_ISOLATION_DECIDED;
     /**
      * 0 selects the default, also with KLOG_READ_NO_MIN_ONE. It does not mean "no bytes", so a broker that has spent its
      * budget must skip the read. Only KLOG_READ_SLICE takes 0 literally.

@@ -194,7 +194,7 @@ public:
             return klog_appender_add(raw(), records.data(), records.size(), timeout.count(), ticket, err);
         });
     }
-    /** Queues one record. A timestamp of 0 means 1970, not now. */
+    /** Queues one record. A timestamp of 0 means now. */
     Result<std::uint64_t> add(std::optional<bytes_view> key, std::optional<bytes_view> value,
                               std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW) {
         const klog_record record = detail::plain_record(key, value, timestamp_ms);
@@ -248,8 +248,8 @@ public:
         });
     }
     /**
-     * Appends encoded record batches. As in Kafka, an incomplete batch at the end is ignored. Without a complete one,
-     * the call succeeds with offsets of -1.
+     * Appends encoded record batches. An incomplete batch at the end returns KLOG_ERR_CORRUPT_MESSAGE, except that a
+     * follower ignores it.
      */
     Result<klog_append_result> append_raw(bytes_view batches, const AppendOptions &options = {}) {
         const klog_append_options opts = options.raw();
@@ -257,7 +257,7 @@ public:
             return klog_append_batches(raw(), batches.data(), batches.size(), &opts, out, err);
         });
     }
-    /** Appends one record and returns its offset. A timestamp of 0 means 1970, not now. */
+    /** Appends one record and returns its offset. A timestamp of 0 means now. */
     Result<std::int64_t> append(std::optional<bytes_view> key, std::optional<bytes_view> value,
                                 std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW) {
         return detail::call_for(std::int64_t{-1}, [&](std::int64_t *offset, klog_error *err) {
@@ -318,7 +318,7 @@ public:
         return result;
     }
     /** Returns the record at an offset or KLOG_OFFSET_LAST; std::nullopt if there is none. See klog_get. */
-    Result<std::optional<RecordCopy>> get(std::int64_t offset, std::uint32_t isolation = KLOG_ISOLATION_LOG_END) const {
+    Result<std::optional<RecordCopy>> get(std::int64_t offset, std::uint32_t isolation = KLOG_ISOLATION_DECIDED) const {
         auto into = std::make_shared<RecordCopy::Storage>();
         for (;;) {
             detail::ErrorPlace err;
@@ -356,7 +356,7 @@ public:
         return detail::call(
             [&](klog_error *err) { return klog_group_commit(raw(), group.data(), group.size(), next, durability, err); });
     }
-    /** Returns a group's committed offset, or -1 if it has none. To delete_records(), -1 means all records. */
+    /** Returns a group's committed offset, or -1 if it has none. */
     Result<std::int64_t> committed_offset(std::string_view group) const {
         return detail::call_for(std::int64_t{-1}, [&](std::int64_t *out, klog_error *err) {
             return klog_group_fetch(raw(), group.data(), group.size(), out, err);
@@ -518,9 +518,7 @@ public:
     /**
      * Durably truncates the log. Returns whether anything was removed.
      *
-     * It removes the whole batch that contains the offset, including the records before the offset; truncate_exactly()
-     * refuses to. As in Kafka, a restart forgets a log end offset inside the removed batch: the log then ends after its
-     * last remaining batch.
+     * An offset inside a batch is refused, as by truncate_exactly(). Only a replica loses that whole batch.
      */
     Result<bool> truncate_to(std::int64_t offset) {
         std::uint32_t truncated = 0;
@@ -549,8 +547,8 @@ public:
             [&](klog_error *err) { return klog_truncate_fully(raw(), new_offset, log_start_offset, err); });
     }
     /**
-     * Advances the log start offset and returns it. -1 deletes all records below the high watermark, so check the
-     * result of committed_offset() before passing it.
+     * Advances the log start offset and returns it. To delete all records, pass end_offset(). A negative offset is
+     * refused.
      */
     Result<std::int64_t> delete_records(std::int64_t before) {
         return detail::call_for(std::int64_t{-1}, [&](std::int64_t *start, klog_error *err) {

@@ -200,8 +200,8 @@ func (l *Log) appendPacked(packed []byte, opts *AppendOptions, durability Durabi
 }
 
 // AppendRaw appends encoded batches: one from a client, or any number with Origin Replication, which keep their
-// offsets. It does not modify the input. As in Kafka, an incomplete batch at the end is ignored. Without a complete
-// one, the call succeeds with offsets of -1.
+// offsets. It does not modify the input. An incomplete batch at the end returns ErrCorruptMessage, except that a
+// follower ignores it. If there is nothing to append, the call succeeds with offsets of -1.
 func (l *Log) AppendRaw(batches []byte, opts *AppendOptions) (result AppendResult, err error) {
 	err = l.append(opts, &result, func(durability Durability) error { return l.appendRaw(batches, opts, durability, &result) })
 	return result, err
@@ -262,8 +262,8 @@ func (l *Log) refused(status C.klog_status, refused []C.klog_record_error, resul
 	return failed
 }
 
-// AppendOne appends a record without headers and returns its offset. The zero Time means the current time, and
-// time.UnixMilli(0) means 1970.
+// AppendOne appends a record without headers and returns its offset. The zero Time and time.UnixMilli(0) mean the
+// current time.
 func (l *Log) AppendOne(key, value []byte, timestamp time.Time) (int64, error) {
 	defer runtime.KeepAlive(l)
 	ms := C.int64_t(math.MinInt64)

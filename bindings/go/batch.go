@@ -47,7 +47,7 @@ func (b *Batch) Add(r *Record) {
 	}
 }
 
-// AddKeyValue adds a record without headers. The zero Time means the current time, and time.UnixMilli(0) means 1970.
+// AddKeyValue adds a record without headers. The zero Time and time.UnixMilli(0) mean the time of the append.
 func (b *Batch) AddKeyValue(key, value []byte, timestamp time.Time) {
 	b.entry(key, value, timestamp, 0, 0)
 }

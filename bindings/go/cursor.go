@@ -159,10 +159,13 @@ func (c *Cursor) fill(ctx context.Context) error {
 				continue
 			}
 			return c.log.named(c.packed.begin(c.buf[:c.result.bytes]))
-		case C.KLOG_ERR_END:
+		case C.KLOG_ERR_END, C.KLOG_ERR_WOULD_BLOCK:
 			c.next = int64(c.result.next_offset)
-			if c.follow == nil {
+			if c.follow == nil && status == C.KLOG_ERR_END {
 				return io.EOF
+			}
+			if c.follow == nil {
+				return c.log.failed(status, &c.err)
 			}
 			if err := c.await(ctx); err != nil {
 				return err
@@ -186,7 +189,7 @@ func (c *Cursor) mustAwaitMinBytes() bool {
 	if c.follow == nil || c.follow.MinBytes <= 1 || c.next < c.awaited {
 		return false
 	}
-	_, status, _ := c.log.look(wanted{kind: c.follow.waitKind(), offset: c.next})
+	_, status, _ := c.log.look(wanted{kind: c.follow.waitKind(c), offset: c.next})
 	return status == C.KLOG_OK
 }
 

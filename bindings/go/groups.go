@@ -52,7 +52,7 @@ func (l *Log) CommitOffset(group string, next int64, durability Durability) erro
 	return l.failed(C.klog_group_commit(l.c, at, size, C.int64_t(next), C.uint32_t(durability), &err), &err)
 }
 
-// CommittedOffset returns a group's committed offset, or -1 if it has none. To DeleteRecords, -1 means all records.
+// CommittedOffset returns a group's committed offset, or -1 if it has none.
 func (l *Log) CommittedOffset(group string) (int64, error) {
 	defer runtime.KeepAlive(l)
 	at, size := chars(group)

@@ -8,9 +8,7 @@ import "runtime"
 // TruncateTo durably truncates the log, so that the offset is the next one assigned, and reports whether anything was
 // removed.
 //
-// It removes the whole batch that contains the offset, including the records before the offset; TruncateExactly refuses
-// to. As in Kafka, a restart forgets a log end offset inside the removed batch: the log then ends after its last
-// remaining batch.
+// An offset inside a batch is refused, as by TruncateExactly. Only a replica loses that whole batch.
 func (l *Log) TruncateTo(offset int64) (bool, error) {
 	defer runtime.KeepAlive(l)
 	defer l.manager.truncations.Add(1)
@@ -42,8 +40,8 @@ func (l *Log) TruncateFully(next, start int64) error {
 	return l.failed(C.klog_truncate_fully(l.c, C.int64_t(next), C.int64_t(start), &err), &err)
 }
 
-// DeleteRecords durably advances the log start offset (-1: to the high watermark) and returns it. Retention frees the
-// space later. CommittedOffset returns -1 for a group without a commit: passing that deletes all records.
+// DeleteRecords durably advances the log start offset and returns it. Retention frees the space later. To delete all
+// records, pass EndOffset. A negative offset returns ErrOffsetOutOfRange.
 func (l *Log) DeleteRecords(before int64) (logStart int64, failed error) {
 	defer runtime.KeepAlive(l)
 	var start C.int64_t

@@ -15,7 +15,10 @@ import (
 type Isolation uint32
 
 const (
-	// LogEnd reads up to the log end offset.
+	// Decided is the default. A Cursor or Get skips aborted records, and reads up to the first open transaction. If that
+	// stops it before the log end, it returns ErrWouldBlock, unless it follows. For encoded batches this is LogEnd.
+	Decided Isolation = C.KLOG_ISOLATION_DECIDED
+	// LogEnd reads up to the log end offset, with the records of open and aborted transactions.
 	LogEnd Isolation = C.KLOG_ISOLATION_LOG_END
 	// HighWatermark reads up to the high watermark.
 	HighWatermark Isolation = C.KLOG_ISOLATION_HIGH_WATERMARK
@@ -53,9 +56,13 @@ type ReadOptions struct {
 	MaxWait time.Duration
 }
 
-// waitKind selects the offset at which the isolation ends a read.
-func (o *ReadOptions) waitKind() WaitKind {
+// waitKind selects the offset at which the isolation ends the read of a cursor, or of encoded batches if that is nil.
+func (o *ReadOptions) waitKind(cursor *Cursor) WaitKind {
 	switch o.Isolation {
+	case Decided:
+		if cursor != nil {
+			return WaitDecided
+		}
 	case HighWatermark:
 		return WaitHighWatermark
 	case Committed:
@@ -75,7 +82,7 @@ func (o *ReadOptions) rawMinBytes() uint64 {
 // await waits until there is more to be read from an offset on, in the way that the options say. It returns the end of
 // the readable data, or 0 after a truncation.
 func (o *ReadOptions) await(ctx context.Context, l *Log, offset int64, minBytes uint64, cursor *Cursor) (int64, error) {
-	kind := o.waitKind()
+	kind := o.waitKind(cursor)
 	within, cancel := ctx, func() {}
 	if o.MaxWait > 0 {
 		within, cancel = context.WithTimeout(ctx, o.MaxWait)
@@ -139,7 +146,7 @@ type ReadResult struct {
 }
 
 func (r *ReadResult) readableEnd(isolation Isolation) int64 {
-	return [...]int64{LogEnd: r.LogEndOffset, HighWatermark: r.HighWatermark, Committed: r.LastStableOffset}[isolation]
+	return [...]int64{Decided: r.LogEndOffset, LogEnd: r.LogEndOffset, HighWatermark: r.HighWatermark, Committed: r.LastStableOffset}[isolation]
 }
 
 // ReadRaw reads as many complete batches as fit into dst, starting with the one that contains the offset. At the log

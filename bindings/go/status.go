@@ -23,6 +23,7 @@ const (
 	ErrReadOnly                     Status = C.KLOG_ERR_READ_ONLY
 	ErrTimedOut                     Status = C.KLOG_ERR_TIMED_OUT
 	ErrCancelled                    Status = C.KLOG_ERR_CANCELLED
+	ErrWouldBlock                   Status = C.KLOG_ERR_WOULD_BLOCK
 	ErrQueueFull                    Status = C.KLOG_ERR_QUEUE_FULL
 	ErrBufferTooSmall               Status = C.KLOG_ERR_BUFFER_TOO_SMALL
 	ErrOffsetOutOfRange             Status = C.KLOG_ERR_OFFSET_OUT_OF_RANGE
@@ -156,7 +157,7 @@ func (s Status) flags() C.uint32_t {
 		return C.KLOG_ERRF_CALLER_BUG
 	case ErrPanic, ErrPoisoned, ErrBug:
 		return C.KLOG_ERRF_FATAL
-	case ErrBusy, ErrTimedOut, ErrCancelled, C.KLOG_ERR_WOULD_BLOCK, ErrQueueFull, ErrNoSpace, ErrNoFiles, ErrLogFull,
+	case ErrBusy, ErrTimedOut, ErrCancelled, ErrWouldBlock, ErrQueueFull, ErrNoSpace, ErrNoFiles, ErrLogFull,
 		ErrCleanAborted, ErrCleanPaused, ErrNoMemory, ErrLimit:
 		return C.KLOG_ERRF_RETRIABLE
 	}

@@ -132,7 +132,7 @@ func (e *storeEvents) await(ctx context.Context, key string, slots chan struct{}
 			return call(with, err)
 		})
 		<-slots
-		if !errors.Is(failed, Status(C.KLOG_ERR_WOULD_BLOCK)) {
+		if !errors.Is(failed, ErrWouldBlock) {
 			return blocked, failed
 		}
 		blocked = failed.(*Error)

@@ -24,6 +24,8 @@ const (
 	WaitLastStable WaitKind = C.KLOG_WAIT_LAST_STABLE
 	// WaitDurable waits for the offset below which a sync or an atomic write has made the records durable.
 	WaitDurable WaitKind = C.KLOG_WAIT_DURABLE
+	// WaitDecided waits for the offset at which a Cursor with the default isolation stops.
+	WaitDecided WaitKind = C.KLOG_WAIT_DECIDED
 )
 
 // Wait blocks until the offset selected by kind is greater than the given one, and returns it. A reader passes the

@@ -217,17 +217,21 @@ impl<'a> Pass<'a> {
         // An earlier pass may have been stopped while it was waiting for the throttle. The throttle still counts that pass's bytes, so
         // wait for the rest of its delay before reading anything. Otherwise each new attempt would read more bytes and lengthen the delay.
         self.reporter.wait_for_throttle(0)?;
-        // Collect the aborted transactions of each segment, including any that its transaction index lacks. An aborted record that was
-        // mistaken for a committed one would replace the last committed value of its key.
-        let unindexed = self
+        // Collect the aborted transactions of each segment, and correct its transaction index. An aborted record that was mistaken
+        // for a committed one would replace the last committed value of its key, and the opposite mistake would remove a record.
+        let corrections = self
             .log
-            .unindexed_aborts(&self.segments, Offset::ZERO..self.dirty.first_uncleanable)?;
+            .index_corrections(&self.segments, Offset::ZERO..self.dirty.first_uncleanable)?;
         // `limit` is the base offset of the next segment.
         for (segment, limit) in with_limits(self.segments.as_slice(), Offset::MAX) {
             let mut aborted = segment.aborted_txns()?;
+            if !corrections.disproved.is_empty() {
+                Arc::make_mut(&mut aborted).retain(|entry| !corrections.disproved.contains(entry));
+            }
             // Add the unindexed transactions whose marker is in this segment, and keep the list sorted by the marker's offset. If the
             // index has another entry for the same marker, replace it.
-            for txn in unindexed
+            for txn in corrections
+                .missing
                 .iter()
                 .filter(|txn| (segment.base_offset()..limit).contains(&txn.last_offset))
             {

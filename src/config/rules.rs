@@ -22,6 +22,9 @@ pub(crate) struct LogRules {
     /// The log behaves as Kafka's does, and has the same files: it is a broker's, or this open states `klog.defaults=kafka`.
     /// docs/reference/topic-configuration.md lists the differences.
     pub(crate) follows_kafka: bool,
+    /// Calls mean what they do in Kafka, even if they then remove or return more than was asked for. Only a stated `klog.defaults=kafka`
+    /// has this, because it concerns the program and not the files.
+    pub(crate) has_kafkas_calls: bool,
     /// `retention.ms` is a store's maximum age. It deletes records that a group has not consumed, and waits for no future timestamp.
     /// Only a dead job delays it.
     pub(crate) has_strict_max_age: bool,
@@ -67,6 +70,7 @@ impl LogRules {
         let is_table = kind == Some(TopicKind::Table);
         Self {
             follows_kafka,
+            has_kafkas_calls: follows_kafka && run.broker.follows_kafka,
             has_strict_max_age: is_declared,
             deletes_when_consumed: is_queue,
             frees_space_on_full_disk: is_declared,

@@ -21,8 +21,8 @@ use crate::format::record::Header;
 use crate::io::fork::PerProcess;
 use crate::io::sync::Mutex;
 use crate::log::{
-    AppendContext, AppendOptions, AppendResult, Blocking, LeaderEpochRule, Origin, ProducerStamp,
-    TxnMarker, WriteDurability,
+    AppendContext, AppendOptions, AppendResult, Blocking, LeaderEpochRule, Log, Origin,
+    ProducerStamp, TxnMarker, WriteDurability,
 };
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
@@ -116,7 +116,7 @@ pub extern "C" fn klog_append_packed(
             open.log.check_open()?;
             let now = open.log.now();
             let appended = with_builder(|builder| {
-                push_packed(builder, &mut reader, now)?;
+                push_packed(builder, &mut reader, &open.log, now)?;
                 open.log.append_records(builder, now, prepared.context())
             });
             prepared.give(out, appended)
@@ -124,8 +124,9 @@ pub extern "C" fn klog_append_packed(
     })
 }
 
-/// Appends encoded record batches. The input is not modified, and bytes after the last complete batch are ignored, as
-/// in Kafka. Without a complete batch the call appends nothing, and returns KLOG_OK with the offsets -1.
+/// Appends encoded record batches. The input is not modified. If it ends inside a batch, the call appends nothing and
+/// returns KLOG_ERR_CORRUPT_MESSAGE. KLOG_ORIGIN_REPLICATION ignores such a batch instead. If there is nothing to
+/// append, the call returns KLOG_OK with the offsets -1.
 ///
 /// With KLOG_ORIGIN_CLIENT, pass one batch as a producer sends it, or messages of magic 0 or 1, which are converted to
 /// one batch. Every record is validated, and offsets and the leader epoch are assigned. The topic's timestamp type and
@@ -169,8 +170,7 @@ pub extern "C" fn klog_append_batches(
 
 /// Appends one record without headers and writes its offset to *offset. A null pointer stores a null key or value.
 ///
-/// timestamp_ms is in milliseconds since 1970, or KLOG_TIMESTAMP_NOW or KLOG_TIMESTAMP_NONE. Unlike in a klog_record, 0 means
-/// 1970 and not now, so retention.ms treats such a record as expired.
+/// timestamp_ms is in milliseconds since 1970, or KLOG_TIMESTAMP_NONE. Both 0 and KLOG_TIMESTAMP_NOW mean now.
 ///
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
 /// disk I/O). key and value are required unless their length is 0; offset and err are nullable.
@@ -191,11 +191,7 @@ pub extern "C" fn klog_append_one(
         let value = nullable(value, value_len as u64, "value", 0)?;
         handles::with_log(call, log, Access::Change, |open| {
             let now = open.log.now();
-            let timestamp = if timestamp_ms == TIMESTAMP_NOW {
-                now
-            } else {
-                TimestampMs(timestamp_ms)
-            };
+            let timestamp = timestamp_or_now(TimestampMs(timestamp_ms), &open.log, now);
             let result = with_builder(|builder| {
                 builder.push(timestamp, key, value, std::iter::empty())?;
                 let options = AppendOptions::default();
@@ -590,18 +586,25 @@ fn not_to_be_appended(record: &klog_record, index: usize) -> Error {
     Error::invalid_argument(format!("record {index}: {what}")).at_record(index)
 }
 
-/// Adds the records of a packed buffer.
+/// Returns the timestamp to store in `log`. An unset field has 0, and retention would delete such a record at once.
+#[inline]
+fn timestamp_or_now(given: TimestampMs, log: &Log, now: TimestampMs) -> TimestampMs {
+    match given.0 {
+        TIMESTAMP_NOW => now,
+        0 if !log.config().rules.has_kafkas_calls => now,
+        _ => given,
+    }
+}
+
+/// Adds the records of a packed buffer, which are meant for `log`.
 pub(crate) fn push_packed(
     builder: &mut BatchBuilder,
     reader: &mut PackedReader<'_>,
+    log: &Log,
     now: TimestampMs,
 ) -> Result<()> {
     while let Some(record) = reader.next_record()? {
-        let timestamp = if record.timestamp.0 == TIMESTAMP_NOW {
-            now
-        } else {
-            record.timestamp
-        };
+        let timestamp = timestamp_or_now(record.timestamp, log, now);
         if record.headers.len() == 0 {
             builder.push(timestamp, record.key, record.value, std::iter::empty())?;
         } else {

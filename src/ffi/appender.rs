@@ -214,7 +214,7 @@ pub extern "C" fn klog_appender_add_packed(
         let added = handles::with_appender(call, appender, |appender| {
             let now = appender.now();
             appender.add(&patience, |builder| {
-                push_packed(builder, &mut reader.clone(), now)
+                push_packed(builder, &mut reader.clone(), appender.log(), now)
             })
         })?;
         give_ticket(ticket, added);

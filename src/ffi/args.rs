@@ -369,6 +369,7 @@ fn beyond_int(len: u64, name: &str, record: usize) -> Error {
 /// A KLOG_ISOLATION_ constant.
 pub(crate) fn isolation(isolation: u32) -> Result<Isolation> {
     match isolation {
+        KLOG_ISOLATION_DECIDED => Ok(Isolation::Decided),
         KLOG_ISOLATION_LOG_END => Ok(Isolation::LogEnd),
         KLOG_ISOLATION_HIGH_WATERMARK => Ok(Isolation::HighWatermark),
         KLOG_ISOLATION_TXN_COMMITTED => Ok(Isolation::TxnCommitted),

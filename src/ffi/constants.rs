@@ -141,8 +141,12 @@ pub const KLOG_RECORD_TRANSACTIONAL: u32 = 4;
 /// Record: its timestamp is the time of the append. Set by reads, ignored by appends.
 pub const KLOG_RECORD_LOG_APPEND_TIME: u32 = 8;
 
-/// Isolation: read up to the log end offset.
-pub const KLOG_ISOLATION_LOG_END: u32 = 0;
+/// The default isolation: a cursor or a get skips aborted records, and reads up to the first open transaction. If that
+/// stops it before the log end, a call that does not wait returns KLOG_ERR_WOULD_BLOCK. For encoded batches, and with
+/// klog.defaults=kafka, this is KLOG_ISOLATION_LOG_END.
+pub const KLOG_ISOLATION_DECIDED: u32 = 0;
+/// Isolation: read up to the log end offset, with the records of open and aborted transactions.
+pub const KLOG_ISOLATION_LOG_END: u32 = 3;
 /// Isolation: read up to the high watermark.
 pub const KLOG_ISOLATION_HIGH_WATERMARK: u32 = 1;
 /// Isolation: read up to the last stable offset (read_committed).
@@ -201,6 +205,8 @@ pub const KLOG_WAIT_DURABLE: u32 = 3;
 /// klog_wait_options.kind: wait as klog_wait_for_space does, for min_bytes. offset must be 0, and the result is the log end offset.
 /// A waiter runs one thread while it has such entries.
 pub const KLOG_WAIT_SPACE: u32 = 4;
+/// klog_wait_options.kind: wait for the offset at which a cursor with KLOG_ISOLATION_DECIDED stops.
+pub const KLOG_WAIT_DECIDED: u32 = 5;
 
 /// Store: only read. It never becomes the owner, has no groups, and also sees records that are not synced yet.
 pub const KLOG_STORE_READ_ONLY: u32 = 1;

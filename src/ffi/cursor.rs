@@ -19,7 +19,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{BatchHeader, TimestampType};
 use crate::format::packed::{BATCH_ENTRY_BYTES, HEAD_BYTES, PackedWriter};
 use crate::format::record::{Header, Record};
-use crate::log::{ControlRecords, Cursor, CursorOptions, RecordSlice};
+use crate::log::{ControlRecords, Cursor, CursorOptions, Isolation, RecordSlice};
 use crate::service::{Ending, next_records_waiting};
 use crate::types::{Offset, to_usize};
 
@@ -321,7 +321,9 @@ fn note_failure(open: &mut OpenCursor, out: *mut klog_read_result, error: &Error
     {
         *told = ToldBatches::default();
     }
-    if error.is_log_truncation() || error.kind() == ErrorKind::TimedOut {
+    if error.is_log_truncation()
+        || matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock)
+    {
         copy_growable(out, offsets_of(&open.log, open.cursor.position().0));
     }
 }
@@ -526,6 +528,14 @@ pub(super) fn record_at(cursor: &mut Cursor, offset: i64) -> Result<Record<'_>> 
     if offset < 0 {
         seek(cursor, offset)?;
         wanted = cursor.position();
+    }
+    if offset == KLOG_OFFSET_LAST && cursor.isolation() == Isolation::Decided {
+        // The last record may follow an open transaction.
+        let log = cursor.log();
+        let (end, watermarks) = log.ends();
+        if watermarks.decided_offset(end.offset) < end.offset {
+            return Err(log.open_txn_error(watermarks.decided_offset(end.offset)));
+        }
     }
     cursor
         .get(wanted)?

@@ -52,8 +52,6 @@ pub extern "C" fn klog_group_commit(
 /// Returns a group's committed offset in the log, or -1 if it has none. If a power cut or a truncation has shortened
 /// the log, the offset is lowered with it.
 ///
-/// Check for -1 before passing the result to klog_delete_records, where -1 deletes every record.
-///
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first call, which
 /// replays __consumer_offsets. group and offset are required; err is nullable.
 #[unsafe(no_mangle)]

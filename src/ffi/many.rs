@@ -120,7 +120,7 @@ impl Item for klog_packed_item {
         let mut reader = PackedReader::new(bytes(self.packed, len, "an item's packed")?)?;
         let now = open.log.now();
         with_builder(|builder| {
-            push_packed(builder, &mut reader, now)?;
+            push_packed(builder, &mut reader, &open.log, now)?;
             open.log.append_before_sync(builder, options)
         })
     }

@@ -148,12 +148,9 @@ pub unsafe extern "C" fn klog_high_watermark_release(
     })
 }
 
-/// Durably advances the log start offset to before_offset (-1: the high watermark), like DeleteRecords, and writes the
-/// result to *log_start_offset. Retention frees the space later. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE above the high
-/// watermark.
-///
-/// -1 deletes every record below the high watermark. klog_group_fetch returns -1 for a group that has consumed nothing,
-/// so do not pass its result unchecked.
+/// Durably advances the log start offset to before_offset, like DeleteRecords, and writes the result to
+/// *log_start_offset. Retention frees the space later. To delete all records, pass the result of klog_log_end_offset.
+/// Returns KLOG_ERR_OFFSET_OUT_OF_RANGE if before_offset is negative or above the high watermark.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). log_start_offset and err are nullable.
 #[unsafe(no_mangle)]

@@ -14,7 +14,7 @@ use super::tokens::Held;
 use super::types::{klog_error, klog_log, klog_read_options, klog_read_result, klog_status};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Deadline;
-use crate::log::{FirstBatch, Log, ReadCut, ReadOptions};
+use crate::log::{FirstBatch, Isolation, Log, ReadCut, ReadOptions};
 use crate::service::{Patience, read_waiting};
 use crate::types::{LeaderEpoch, Offset, to_usize};
 
@@ -126,7 +126,11 @@ pub(crate) fn batch_options(options: &klog_read_options) -> Result<ReadOptions> 
         } else {
             FirstBatch::IfItFits
         },
-        isolation: isolation(options.isolation)?,
+        isolation: match isolation(options.isolation)? {
+            // Encoded batches carry their transactions, so their reader decides.
+            Isolation::Decided => Isolation::LogEnd,
+            stated => stated,
+        },
         cut: if is_slice {
             ReadCut::AtMaxBytes
         } else {

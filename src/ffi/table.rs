@@ -19,10 +19,10 @@ use super::types::*;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::builder::BatchBuilder;
 use crate::format::packed::PackedReader;
-use crate::log::Blocking;
+use crate::log::{Blocking, Log};
 use crate::log_table::{TableCursor, TableRecord};
 use crate::service::TableOptions;
-use crate::types::{Offset, TimestampMs, TopicPartition, to_usize};
+use crate::types::{Offset, TopicPartition, to_usize};
 
 pub(crate) struct OpenTableCursor {
     cursor: TableCursor,
@@ -155,8 +155,8 @@ pub extern "C" fn klog_table_append_if(
     guard("klog_table_append_if", err, |call| {
         let records = array(records, count, "records")?;
         let condition = (bytes(key, key_len, "key")?, expected_offset);
-        append_if(call, table, log, condition, opts, out, |builder, now| {
-            push_records(builder, records, now)
+        append_if(call, table, log, condition, opts, out, |builder, log| {
+            push_records(builder, records, log.now())
         })
     })
 }
@@ -183,8 +183,8 @@ pub extern "C" fn klog_table_append_if_packed(
         check_required(packed, "packed")?;
         let condition = (bytes(key, key_len, "key")?, expected_offset);
         let mut reader = PackedReader::new(bytes(packed, len, "packed")?)?;
-        append_if(call, table, log, condition, opts, out, |builder, now| {
-            push_packed(builder, &mut reader, now)
+        append_if(call, table, log, condition, opts, out, |builder, log| {
+            push_packed(builder, &mut reader, log, log.now())
         })
     })
 }
@@ -196,7 +196,7 @@ fn append_if(
     (key, expected): (&[u8], i64),
     opts: *const klog_append_options,
     out: *mut klog_append_result,
-    fill: impl FnOnce(&mut BatchBuilder, TimestampMs) -> Result<()>,
+    fill: impl FnOnce(&mut BatchBuilder, &Log) -> Result<()>,
 ) -> Result<()> {
     let (prepared, expected) = (prepare(opts, out)?, key_offset(expected)?);
     if prepared.blocking == Blocking::Refused {
@@ -207,7 +207,7 @@ fn append_if(
     handles::with_table(call, table, |table, _| {
         handles::with_log(call, log, Access::Change, |open| {
             let appended = with_builder(|builder| {
-                fill(builder, open.log.now())?;
+                fill(builder, &open.log)?;
                 table.append_if(&open.log, key, expected, builder, &prepared.options)
             });
             prepared.give(out, appended)

@@ -9,9 +9,9 @@ use crate::types::Offset;
 /// Durably truncates the log, so that offset is the next one assigned. The high watermark, recovery point and log start
 /// offset are lowered if necessary. *truncated is 1 if anything was removed, otherwise 0.
 ///
-/// As in Kafka, the whole batch that contains offset is removed, even its records before offset; klog_truncate_exactly
-/// refuses to do that. Until the next append, a restart then moves the log end offset back to the end of the last
-/// remaining batch.
+/// An offset inside a batch is refused, as by klog_truncate_exactly. Only a replica, or a log under
+/// klog.defaults=kafka, loses that whole batch. Until its next append, a restart then moves its log end offset back to
+/// the end of the last remaining batch.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). truncated and err are nullable.
 #[unsafe(no_mangle)]
@@ -34,8 +34,8 @@ pub extern "C" fn klog_truncate_to(
     })
 }
 
-/// As klog_truncate_to, but never removes a record before offset. If the batch that contains offset has one, changes
-/// nothing and returns KLOG_ERR_OFFSET_OUT_OF_RANGE, with the first offset that would be removed in err->offset.
+/// As klog_truncate_to, but never removes a record before offset, even in a replica. If the batch that contains offset
+/// has one, changes nothing and returns KLOG_ERR_OFFSET_OUT_OF_RANGE, with the batch's first offset in err->offset.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). truncated and err are nullable.
 ///

@@ -111,6 +111,7 @@ fn condition(options: &klog_wait_options) -> Result<Option<Condition>> {
             KLOG_WAIT_HIGH_WATERMARK => WaitKind::HighWatermark,
             KLOG_WAIT_LAST_STABLE => WaitKind::LastStable,
             KLOG_WAIT_DURABLE => WaitKind::Durable,
+            KLOG_WAIT_DECIDED => WaitKind::Decided,
             KLOG_WAIT_SPACE if options.offset == 0 => return Ok(None),
             KLOG_WAIT_SPACE => {
                 return Err(Error::invalid_argument(format!(
@@ -136,6 +137,7 @@ fn kind_number(condition: Condition) -> u32 {
         WaitKind::HighWatermark => KLOG_WAIT_HIGH_WATERMARK,
         WaitKind::LastStable => KLOG_WAIT_LAST_STABLE,
         WaitKind::Durable => KLOG_WAIT_DURABLE,
+        WaitKind::Decided => KLOG_WAIT_DECIDED,
     }
 }
 

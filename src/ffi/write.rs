@@ -105,7 +105,7 @@ pub extern "C" fn klog_write_batch_append_packed(
     guard("klog_write_batch_append_packed", err, |call| {
         add_item(call, batch, log, |batch, log| {
             let mut reader = PackedReader::new(bytes(packed, len, "packed")?)?;
-            push_packed(batch.append(log), &mut reader, log.now())
+            push_packed(batch.append(log), &mut reader, log, log.now())
         })
     })
 }

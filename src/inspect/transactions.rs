@@ -67,7 +67,7 @@ pub fn transactional_ids(
     state: &Arc<Log>,
     wanted: &BTreeSet<ProducerId>,
 ) -> Result<BTreeMap<ProducerId, String>> {
-    let mut cursor = state.cursor(state.start_offset(), CursorOptions::default());
+    let mut cursor = state.cursor(state.start_offset(), CursorOptions::stored());
     let mut found = BTreeMap::new();
     loop {
         let records = cursor.next_records(PAGE)?;

@@ -36,7 +36,7 @@ impl SpareCursors {
         let options = CursorOptions {
             control_records: ControlRecords::Show,
             batch_bytes_max: self.batch_bytes_max,
-            ..CursorOptions::default()
+            ..CursorOptions::stored()
         };
         Box::new(log.cursor(offset, options).without_refresh())
     }

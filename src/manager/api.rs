@@ -407,24 +407,27 @@ impl Manager {
 
     /// Durably truncates a log to `target`: the next append gets that offset. Returns whether any record was removed.
     ///
-    /// As in Kafka, the whole batch that holds `target` is removed, even its records before that offset. Until the next append, a
-    /// restart then moves the log end offset back to the end of the last remaining batch.
+    /// A `target` inside a batch is refused, as by [`Self::truncate_exactly`]. Only a replica, or a log under `klog.defaults=kafka`,
+    /// loses that whole batch. Until its next append, a restart then moves its log end offset back to the last remaining batch.
     pub fn truncate_to(&self, log: &Arc<Log>, target: Offset) -> Result<bool> {
-        let truncate = || {
-            self.retention
-                .truncate_to(log, target, PartialBatch::Remove)
-        };
+        self.truncate(log, target, PartialBatch::default_for(log))
+    }
+
+    /// As [`Self::truncate_to`] in a replica, whatever the log is.
+    #[doc(hidden)]
+    pub fn truncate_as_replica(&self, log: &Arc<Log>, target: Offset) -> Result<bool> {
+        self.truncate(log, target, PartialBatch::Remove)
+    }
+
+    fn truncate(&self, log: &Arc<Log>, target: Offset, partial: PartialBatch) -> Result<bool> {
+        let truncate = || self.retention.truncate_to(log, target, partial);
         self.sweep().after(self.context.essential(truncate))
     }
 
-    /// As [`Self::truncate_to`], but never removes a record before `target`. If its batch has one, nothing changes, and the error is
-    /// OFFSET_OUT_OF_RANGE with the first offset that would be removed.
+    /// As [`Self::truncate_to`], but never removes a record before `target`, even in a replica. If its batch has one, nothing changes,
+    /// and the error is OFFSET_OUT_OF_RANGE with the first offset that would be removed.
     pub fn truncate_exactly(&self, log: &Arc<Log>, target: Offset) -> Result<bool> {
-        let truncate = || {
-            self.retention
-                .truncate_to(log, target, PartialBatch::Refuse)
-        };
-        self.sweep().after(self.context.essential(truncate))
+        self.truncate(log, target, PartialBatch::Refuse)
     }
 
     /// Durably removes all records of a log, which continues at `target` and starts at `start` (default: `target`). As in Kafka,

@@ -40,7 +40,7 @@ impl Cursor {
         self.seek(from);
         let mut last = None;
         while self.position() < upto
-            && let Some(record) = self.next_records(1)?.get(0)
+            && let Some(record) = self.next_readable(1)?.get(0)
         {
             last = Some(record.offset);
         }
@@ -48,18 +48,22 @@ impl Cursor {
     }
 
     /// Returns the record at `offset`; the cursor continues after it. Returns `None` at the log end, and if the record
-    /// was compacted away or is hidden by the cursor's options. Fails with OFFSET_OUT_OF_RANGE outside the log. A record in the
-    /// same batch as the last one needs no I/O.
+    /// was compacted away or is hidden by the cursor's options. Fails with OFFSET_OUT_OF_RANGE outside the log, and as
+    /// [`Self::next_records`] after an open transaction. A record in the same batch as the last one needs no I/O.
     pub fn get(&mut self, offset: Offset) -> Result<Option<Record<'_>>> {
         let found = loop {
             self.seek_for_get(offset);
-            match self.next_records(1) {
+            match self.next_readable(1) {
                 Ok(records) => break records.get(0).map(|record| record.offset),
                 // The truncation overlapped this call, which depends on no earlier record.
                 Err(e) if e.is_log_truncation() => {}
                 Err(e) => return Err(e),
             }
         };
+        // A read that has passed `offset` has shown that it has no record.
+        if found.is_none() && self.position() == offset {
+            self.check_not_stopped()?;
+        }
         if found.is_some_and(|found| found != offset) {
             self.give_back(0);
         }

@@ -95,6 +95,7 @@ pub const fn kind_of(isolation: Isolation) -> WaitKind {
         Isolation::LogEnd => WaitKind::LogEnd,
         Isolation::HighWatermark => WaitKind::HighWatermark,
         Isolation::TxnCommitted => WaitKind::LastStable,
+        Isolation::Decided => WaitKind::Decided,
     }
 }
 
@@ -266,7 +267,7 @@ fn take_waiting<T>(
 
 /// Takes records from a cursor as [`Cursor::next_records`], once there are `min_bytes` of stored batches behind its place, or
 /// records that it has read already; what is less is given when patience ends, and TIMED_OUT if that is nothing. With
-/// [`Patience::NONE`] nothing is no error. A cancelled call leaves the cursor where it was.
+/// [`Patience::NONE`] it is [`Cursor::next_records`]. A cancelled call leaves the cursor where it was.
 pub fn next_records_waiting<'c>(
     cursor: &'c mut Cursor,
     max: usize,
@@ -291,10 +292,14 @@ pub fn next_records_waiting<'c>(
             patience,
         )?;
     }
-    while cursor.next_records(max)?.is_empty() {
+    while cursor.next_readable(max)?.is_empty() {
         let place = cursor.position();
         if waited == Waited::InVain {
-            return Err(nothing_came(place));
+            let mut error = nothing_came(place);
+            if let Err(open_txn) = cursor.check_not_stopped() {
+                error = error.context(open_txn.message());
+            }
+            return Err(error);
         }
         waited = wait_to_read(&log, cursor.truncations(), place, isolation, 0, patience)?;
     }

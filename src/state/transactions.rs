@@ -91,6 +91,12 @@ impl Transactions {
         ongoing.take(1).chain(unreplicated.take(1)).min()
     }
 
+    /// The first offset and the producer of the oldest open transaction that begins at `start` or later.
+    pub(crate) fn first_open_from(&self, start: Offset) -> Option<(Offset, ProducerId)> {
+        let (first, producer_id) = self.ongoing.range(start..).next()?;
+        Some((*first, *producer_id))
+    }
+
     /// The transactions that begin below `start`.
     pub(crate) fn unstable_below(&self, start: Offset) -> impl Iterator<Item = UnstableTxn> {
         let ongoing = self.ongoing.range(..start);

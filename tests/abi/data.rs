@@ -168,12 +168,9 @@ fn append_what_comes_as_a_batch(t: klog_log) {
     refused(KLOG_ERR_CORRUPT_MESSAGE, "checksum", |e| {
         klog_append_batches(t, torn.as_ptr().cast(), torn.len(), null(), null_mut(), e)
     });
-    ok(|e| klog_append_batches(t, batch.as_ptr().cast(), 30, null(), &raw mut result, e));
-    assert_eq!(
-        (result.first_offset, result.records),
-        (-1, 0),
-        "a cut batch is nothing, as in Kafka"
-    );
+    refused(KLOG_ERR_CORRUPT_MESSAGE, "ends inside", |e| {
+        klog_append_batches(t, batch.as_ptr().cast(), 30, null(), null_mut(), e)
+    });
 }
 
 /// All copies read alike.

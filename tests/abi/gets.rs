@@ -104,3 +104,18 @@ fn more_readers_than_spare_cursors_each_get_their_own_records() {
     }
     close(owner);
 }
+
+#[test]
+fn the_timestamp_zero_means_now_in_a_single_append() {
+    let root = tempfile::tempdir().unwrap();
+    let owner = manager(root.path());
+    let t = log(owner, "t");
+    let before = klog::Clock::now(&klog::SystemClock).0;
+    ok(|e| klog_append_one(t, null(), 0, null(), 0, 0, null_mut(), e));
+    let (mut found, mut buffer) = (record(b"", b""), [0u8; 100]);
+    let buf = buffer.as_mut_ptr().cast();
+    // SAFETY: all pointers are null or writable.
+    ok(|e| unsafe { klog_get(t, 0, 0, buf, 100, &raw mut found, null_mut(), e) });
+    assert!(found.timestamp_ms >= before);
+    close(owner);
+}

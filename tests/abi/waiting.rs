@@ -121,7 +121,7 @@ fn wrong_options_of_a_wait_are_named() {
             wait(&raw const options, e)
         });
     };
-    wrong("kind", |o| o.kind = 5);
+    wrong("kind", |o| o.kind = 6);
     wrong("offset", |o| o.offset = -1);
     wrong("timeout_ms", |o| o.timeout_ms = -2);
     wrong("timeout_ms", |o| o.timeout_ms = i64::MIN);

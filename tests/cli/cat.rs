@@ -200,7 +200,7 @@ fn raw_batches_keep_every_byte() {
             assert_eq!(cat(&copy.dir, "t-0", &["--format=raw"]), raw, "{partition}");
             // A batch that the log starts inside of is copied whole.
             let from = format!("--from={}", log.field("start"));
-            for more in [&[from.as_str()][..], &[&from, "--committed"]] {
+            for more in [&[&*from, "--uncommitted"], &[&from, "--committed"]] {
                 assert_eq!(
                     cat(&copy.dir, "t-0", more),
                     cat(&fixture.dir, partition, more),
@@ -250,7 +250,7 @@ fn records_of_transactions_and_of_append_time_become_plain_records() {
         let fixture = fixture::extract(name);
         let dump = Text::parse(&command::dump(&fixture.dir));
         for (partition, log) in &dump.logs {
-            let json = cat(&fixture.dir, partition, &["--format=json"]);
+            let json = cat(&fixture.dir, partition, &["--format=json", "--uncommitted"]);
             let copy = Home::new();
             append_to(&copy.dir, &["--format=json", "--keep-offsets"], &json);
             let copied = Text::parse(&command::dump(&copy.dir));
@@ -325,7 +325,7 @@ fn committed_prints_what_a_cursor_gives() {
         let partition = log.partition().to_string();
         let printed = lines(&fixture.dir, &partition, &["--committed", "--template=%o"]);
         assert_eq!(printed, expected, "{partition}");
-        passed_over += lines(&fixture.dir, &partition, &[]).len() - printed.len();
+        passed_over += lines(&fixture.dir, &partition, &["--uncommitted"]).len() - printed.len();
     }
     assert!(passed_over > 0, "no transaction was aborted or open");
 }

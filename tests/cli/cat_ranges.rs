@@ -17,9 +17,11 @@ use crate::support::fixture;
 
 /// The offset and timestamp of each printed record.
 fn printed(dir: &Path, name: &str, more: &[&str]) -> Vec<(i64, i64)> {
+    let isolation = (!more.contains(&"--committed")).then_some("--uncommitted");
     let run = klog(
         [
             &["cat", dir.to_str().unwrap(), name, "--template=%o %T"],
+            isolation.as_slice(),
             more,
         ]
         .concat(),

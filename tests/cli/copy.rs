@@ -27,7 +27,7 @@ fn copy(from: &Path, to: &Path) -> String {
 }
 
 fn cat(dir: &Path, partition: &str) -> Vec<String> {
-    let run = klog(["cat", dir.to_str().unwrap(), partition]);
+    let run = klog(["cat", dir.to_str().unwrap(), partition, "--uncommitted"]);
     assert_eq!(run.code, 0, "{}", run.stderr);
     run.stdout.lines().map(str::to_owned).collect()
 }

@@ -70,7 +70,7 @@ fn transactions_and_old_formats_keep_their_other_records() {
         ));
         let records = |filter: &str| {
             shell.run(&format!(
-                "for more in '' --committed; do klog cat data {name} $more; done {filter}
+                "for more in --uncommitted --committed; do klog cat data {name} $more; done {filter}
                  klog transactions data {name} --now-ms 0; klog producers data {name}"
             ))
         };

@@ -57,7 +57,7 @@ fn it_prints_the_last_committed_record_in_a_brokers_directory() {
     let shell = Shell::on("kafka-4.4.0-broker");
     // Offsets 332 to 341 are in no transaction, and follow one that is open.
     let committed = shell.run(
-        "klog cat data payments-0 --committed; klog cat data payments-0 --from 332 --count 10",
+        "klog cat data payments-0 --committed; klog cat data payments-0 --uncommitted --from 332 --count 10",
     );
     let field = |line: &str, n| line.split('\t').nth(n).unwrap().to_owned();
     let mut latest: BTreeMap<_, _> = committed

@@ -18,6 +18,7 @@ mod cat;
 mod cat_follow;
 mod cat_group;
 mod cat_ranges;
+mod cat_transactions;
 mod closed_pipe;
 mod contract;
 mod copy;

@@ -53,7 +53,8 @@ fn delete_records_raises_the_start_and_frees_the_disk() {
 #[test]
 fn delete_records_by_time_is_not_stopped_by_a_marker() {
     let shell = Shell::on("kafka-4.4.0-broker");
-    let first = shell.run("klog cat data payments-0 --from @1767000060004 -n1 --template %o");
+    let first =
+        shell.run("klog cat data payments-0 --uncommitted --from @1767000060004 -n1 --template %o");
     let plan = plan_and_apply(
         &shell,
         "klog delete-records data payments-0 --before @1767000060004",
@@ -82,13 +83,18 @@ fn truncate_ends_at_a_batch_boundary_and_lowers_the_groups() {
     shell.run("klog recover data; klog groups data --group g --reset-offsets --all-topics --to-current --apply");
     assert_refused(&shell, "klog truncate data orders-0 --at 2", "starts at 3");
     assert_refused(&shell, "klog truncate data orders-0 --at 31", "ends at 30");
+    assert_refused(
+        &shell,
+        "klog truncate data orders-0 --at 13 --apply",
+        "truncate at 12",
+    );
     shell.run("klog truncate data orders --at 0 # exits with 2");
     assert_prints(
         &shell,
-        "klog truncate data orders-0 --at 13",
+        "klog truncate data orders-0 --at 12",
         "group g has already read up to offset 30",
     );
-    let plan = plan_and_apply(&shell, "klog truncate data orders-0 --at 13");
+    let plan = plan_and_apply(&shell, "klog truncate data orders-0 --at 12");
     assert!(
         plan.starts_with("truncate orders-0 start=3 old_end=30 end=12 "),
         "{plan}"

@@ -38,6 +38,7 @@ fn the_counts_are_those_of_the_records() {
             "cat",
             fixture.dir.to_str().unwrap(),
             partition,
+            "--uncommitted",
             "--format=json",
         ])
         .stdout;

@@ -39,7 +39,7 @@ fn work(manager: &Manager, random: &mut Random) {
                 .unwrap(),
             2 => manager.run(Task::Retention).unwrap(),
             3 => _ = manager.delete_records(&log, offset).unwrap(),
-            4 => _ = manager.truncate_to(&log, offset).unwrap(),
+            4 => _ = manager.truncate_as_replica(&log, offset).unwrap(),
             5 if random.once_in(3) => manager
                 .truncate_fully(&log, log.end_offset() + 7, None)
                 .unwrap(),

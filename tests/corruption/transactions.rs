@@ -291,3 +291,113 @@ fn a_lost_segment_never_lets_the_next_commit_cover_the_transaction_that_it_ended
     assert_eq!(run.code, 0, "{run:?}");
     assert_eq!(committed(&home.open()), [2]);
 }
+
+/// Two producers commit and abort in turns, in segments of three batches. The records at 1, 6, 9 and 13 are aborted.
+const INTERLEAVED: [&str; 20] = [
+    "T 1/0 0+1",
+    "T 3/0 0+1",
+    "C 1/0 0",
+    "T 1/0 1+1",
+    "A 3/0 0",
+    "C 1/0 0",
+    "T 3/0 1+1",
+    "P 1",
+    "P 1",
+    "T 1/0 2+1",
+    "A 1/0 0",
+    "A 3/0 0",
+    "T 3/0 2+1",
+    "T 1/0 3+1",
+    "C 3/0 0",
+    "A 1/0 0",
+    "T 1/0 4+1",
+    "C 1/0 0",
+    "P 1",
+    "P 1",
+];
+
+#[test]
+fn no_flipped_bit_of_a_transaction_index_changes_what_is_read() {
+    let visible = [0, 3, 7, 8, 12, 16, 18, 19, 20];
+    for segment_bytes in [240, 100_000] {
+        let whole = written(
+            Home::new()
+                .with_klog_defaults()
+                .set("internal.segment.bytes", segment_bytes),
+            &INTERLEAVED,
+        );
+        let names = (0..20).map(|base| format!("{base}.txnindex"));
+        let indexes: Vec<_> = names.filter(|name| whole.has(name)).collect();
+        assert_eq!(indexes.len() > 1, segment_bytes == 240);
+        for name in indexes {
+            let intact = whole.read(&name);
+            // The last byte of each field has the flips that still name an offset or a producer of this log.
+            let fields = (0..intact.len()).filter(|at| [9, 17, 25, 33].contains(&(at % 34)));
+            for (at, bit) in fields.flat_map(|at| (0..6).map(move |bit| (at, bit))) {
+                let home = whole.copied();
+                let mut flipped = intact.clone();
+                flipped[at] ^= 1 << bit;
+                home.write(&name, flipped);
+                let manager = home.open();
+                for text in ["T 1/0 5+1", "C 1/0 0"] {
+                    step(text).append(&t0(&manager)).unwrap();
+                }
+                let starts: Vec<i64> = if bit % 2 == 0 {
+                    (0..22).collect()
+                } else {
+                    (0..22).rev().collect()
+                };
+                for start in starts {
+                    let options = CursorOptions {
+                        read_bytes: [0, 1][bit / 3],
+                        ..CursorOptions::default()
+                    };
+                    let mut cursor = t0(&manager).cursor(Offset(start), options);
+                    let mut offsets = Vec::new();
+                    let outcome = loop {
+                        match cursor.next_records(10) {
+                            Ok(records) if records.is_empty() => break Ok(()),
+                            Ok(records) => {
+                                offsets.extend(records.iter().map(|record| record.offset.0))
+                            }
+                            Err(error) => break Err(error),
+                        }
+                    };
+                    let expected: Vec<_> = visible
+                        .into_iter()
+                        .filter(|offset| *offset >= start)
+                        .collect();
+                    let place = format!(
+                        "{name}, byte {at}, bit {bit}, from {start}: {offsets:?} {outcome:?}"
+                    );
+                    match outcome {
+                        Ok(()) => assert_eq!(offsets, expected, "{place}"),
+                        Err(error) => assert!(
+                            error.kind() == klog::ErrorKind::CorruptIndex
+                                && expected.starts_with(&offsets),
+                            "{place}"
+                        ),
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn compaction_removes_no_committed_record_that_a_corrupt_index_calls_aborted() {
+    let steps = ["T 1/0 0+1", "T 3/0 0+1", "A 1/0 0", "C 3/0 0"];
+    let home = written(Home::new().set("cleanup.policy", "compact"), &steps);
+    let mut index = home.read("0.txnindex");
+    // Producer 1 becomes 3.
+    index[9] ^= 2;
+    home.write("0.txnindex", index);
+    let manager = home.open();
+    t0(&manager).roll().unwrap();
+    manager
+        .clean(&t0(&manager), &CleanOptions::default())
+        .unwrap()
+        .unwrap();
+    manager.close().unwrap();
+    assert_eq!(committed(&home.open()), [1]);
+}

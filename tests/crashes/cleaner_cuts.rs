@@ -139,7 +139,7 @@ fn fill(log: &Log, random: &mut Random) {
 fn records(log: &Arc<Log>, isolation: Isolation) -> Records {
     let options = CursorOptions {
         isolation,
-        ..CursorOptions::default()
+        ..CursorOptions::stored()
     };
     let mut cursor = log.cursor(Offset::ZERO, options);
     let mut found = Records::new();

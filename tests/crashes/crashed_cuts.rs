@@ -103,7 +103,7 @@ fn whatever_crashes_come_while_a_held_segment_is_cut_its_prefix_is_left() {
     for cut in [0, 1, 5, 7, 9, 11] {
         let (disk, manager, log) = held_log(&config);
         disk.record_moments();
-        manager.truncate_to(&log, Offset(cut)).unwrap();
+        manager.truncate_as_replica(&log, Offset(cut)).unwrap();
         append(&log, "new").unwrap();
         append(&log, "new").unwrap();
         manager.flush_all().unwrap();
@@ -141,7 +141,7 @@ fn an_operation_that_fails_leaves_the_log_as_it_was_or_to_be_loaded_again() {
             errno: libc::EIO,
             stored_bytes: 0,
         });
-        let outcome = manager.truncate_to(&log, Offset(cut));
+        let outcome = manager.truncate_as_replica(&log, Offset(cut));
         disk.clear_faults();
         manager.abandon();
         check(
@@ -165,10 +165,13 @@ fn a_disk_without_room_for_the_copy_refuses_the_cut_and_the_log_goes_on() {
     for kind in [OpKind::Write, OpKind::Create, OpKind::Sync] {
         let (disk, manager, log) = held_log(&config);
         disk.inject(Fault::once(kind, ".cleaned", libc::ENOSPC));
-        assert!(manager.truncate_to(&log, Offset(5)).is_err(), "{kind:?}");
+        assert!(
+            manager.truncate_as_replica(&log, Offset(5)).is_err(),
+            "{kind:?}"
+        );
         assert_eq!(log.end_offset(), Offset(RECORDS), "{kind:?}");
         append(&log, "old").unwrap();
-        assert!(manager.truncate_to(&log, Offset(5)).unwrap());
+        assert!(manager.truncate_as_replica(&log, Offset(5)).unwrap());
         append(&log, "new").unwrap();
         manager.close().unwrap();
         check(&disk, &config, 5, &format!("{kind:?}"));
@@ -181,7 +184,7 @@ fn deleted_records_do_not_come_back_while_a_log_begins_anew_below() {
     let config = crash::config(&[]);
     let drops: [(&str, Drop); 4] = [
         ("cut at 11", |m, log| {
-            m.truncate_to(log, Offset(11)).map(drop)
+            m.truncate_as_replica(log, Offset(11)).map(drop)
         }),
         ("dropped at 11", |m, log| {
             m.truncate_fully(log, Offset(11), None)

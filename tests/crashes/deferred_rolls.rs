@@ -202,7 +202,7 @@ fn legal_gaps_survive_a_kill() {
         (
             |manager, log| {
                 replicate(log, 50);
-                manager.truncate_to(log, Offset(20)).unwrap();
+                manager.truncate_as_replica(log, Offset(20)).unwrap();
             },
             "abccdefgh",
         ),

@@ -276,6 +276,7 @@ impl World {
             Isolation::LogEnd => i64::MAX,
             Isolation::HighWatermark => self.log.high_watermark().0,
             Isolation::TxnCommitted => self.log.last_stable_offset().0,
+            Isolation::Decided => unreachable!("it is not in the list"),
         };
         let expected: Vec<_> = self
             .model
@@ -385,7 +386,7 @@ impl World {
             Offset(start),
             CursorOptions {
                 read_bytes,
-                ..CursorOptions::default()
+                ..CursorOptions::stored()
             },
         );
         let _ = cursor.next_records(1).map_err(|e| format!("{e:?}"))?;

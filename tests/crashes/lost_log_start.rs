@@ -21,7 +21,7 @@ fn log_with_deleted_transaction() -> Home {
         step(text).append(&log).unwrap();
     }
     manager.delete_records(&log, Offset(3)).unwrap();
-    manager.truncate_to(&log, Offset(6)).unwrap();
+    manager.truncate_as_replica(&log, Offset(6)).unwrap();
     log.roll().unwrap();
     step("P 1").append(&log).unwrap();
     log.roll().unwrap();
@@ -41,7 +41,7 @@ fn corrupt_checkpoint(home: &Home) {
 fn committed(manager: &Manager) -> Vec<i64> {
     let options = CursorOptions {
         isolation: Isolation::TxnCommitted,
-        ..CursorOptions::default()
+        ..CursorOptions::stored()
     };
     let log = t0(manager);
     let mut cursor = log.cursor(log.start_offset(), options);
@@ -132,7 +132,9 @@ fn a_backup_has_the_open_transaction() {
         let manager = copy.open();
         assert_eq!(committed(&manager), [0]);
         // This loads an older snapshot.
-        manager.truncate_to(&t0(&manager), Offset(6)).unwrap();
+        manager
+            .truncate_as_replica(&t0(&manager), Offset(6))
+            .unwrap();
         assert_eq!(committed(&manager), [0]);
     }
 }

@@ -118,7 +118,7 @@ fn work(dir: &Path) {
                 ends.retain(|end| *end >= from);
                 let to = *random.pick(&ends);
                 child::say(&format!("truncating {name} {to}"));
-                manager.truncate_to(log, to).unwrap();
+                manager.truncate_as_replica(log, to).unwrap();
                 ends.retain(|end| *end <= to);
             }
             9 if name == AGAIN && random.once_in(3) => {

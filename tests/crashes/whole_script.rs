@@ -142,7 +142,7 @@ struct Content {
 
 fn content(log: &Arc<Log>) -> Content {
     let start = log.start_offset();
-    let mut cursor = log.cursor(start, CursorOptions::default());
+    let mut cursor = log.cursor(start, CursorOptions::stored());
     let mut records = Vec::new();
     loop {
         let found = match cursor.next_records(100) {
@@ -314,7 +314,7 @@ impl World {
             Truncate(n, records) => {
                 let log = self.log(n)?;
                 let target = Offset((log.end_offset().0 - records).max(log.start_offset().0));
-                manager.truncate_to(&log, target).map(drop)
+                manager.truncate_as_replica(&log, target).map(drop)
             }
             TruncateFully(n) => manager.truncate_fully(&self.log(n)?, Offset(50), None),
             Checkpoint => manager.checkpoint(),

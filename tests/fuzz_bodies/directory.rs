@@ -476,7 +476,7 @@ fn see_from(log: &Arc<Log>, start: Offset) -> Vec<(Offset, u32)> {
     let options = CursorOptions {
         read_bytes: 4096,
         control_records: ControlRecords::Show,
-        ..CursorOptions::default()
+        ..CursorOptions::stored()
     };
     let mut cursor = log.cursor(start, options);
     let mut all = Vec::new();

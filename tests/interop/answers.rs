@@ -40,7 +40,7 @@ pub(crate) fn producer_line(log: &Log, id: i64) -> String {
 pub(crate) fn tail_line(log: &Arc<Log>, count: u64) -> Result<String> {
     let options = CursorOptions {
         isolation: Isolation::LogEnd,
-        ..CursorOptions::default()
+        ..CursorOptions::stored()
     };
     let mut cursor = log.cursor(log.start_offset(), options);
     cursor.seek_to_tail(count)?;

@@ -38,7 +38,7 @@ fn cursor(log: &Arc<Log>, from: i64, wants: Wants) -> Cursor {
             Wants::Everything => Isolation::HighWatermark,
             Wants::Committed => Isolation::TxnCommitted,
         },
-        ..CursorOptions::default()
+        ..CursorOptions::stored()
     };
     log.cursor(Offset(from), options)
 }

@@ -299,7 +299,7 @@ fn hc32_what_kafka_cannot_unpack_is_an_error_of_that_batch_alone() {
         );
         assert_eq!(found.last().unwrap().as_ref().unwrap().0, 3, "{name}");
         assert_eq!(
-            log.cursor(Offset(3), CursorOptions::default())
+            log.cursor(Offset(3), CursorOptions::stored())
                 .next_records(9)
                 .unwrap()
                 .len(),

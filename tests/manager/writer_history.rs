@@ -56,7 +56,7 @@ fn equal_writers_prove_equal_records_after_any_crash_restore_truncation_or_move(
                 0 => log.flush().map(drop).unwrap(),
                 1 => {
                     let target = Offset(random.between(0, log.end_offset().0 + 1));
-                    manager.truncate_to(&log, target).unwrap();
+                    manager.truncate_as_replica(&log, target).unwrap();
                 }
                 2 => {
                     let to = Path::new(random.pick(&["/a", "/b"]));
@@ -165,7 +165,7 @@ fn an_append_rolls_only_after_a_gap_that_could_not_be_stored() {
             times: failures,
             ..Fault::once(OpKind::Write, "klog.writers", libc::ENOSPC)
         });
-        manager.truncate_to(&log, Offset(2)).unwrap();
+        manager.truncate_as_replica(&log, Offset(2)).unwrap();
         disk.clear_faults();
         manager.checkpoint().unwrap();
         fill(&log, 2);

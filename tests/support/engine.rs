@@ -399,7 +399,7 @@ pub fn read(log: &Log, start: i64, max_bytes: usize) -> Result<(ReadResult, Vec<
 
 /// What a cursor gives from `start` to the end of the log: offset, key and value of each record, or the error of a batch.
 pub fn scan(log: &Arc<Log>, start: i64) -> Vec<Result<(i64, String, String), Error>> {
-    let mut cursor = log.cursor(Offset(start), CursorOptions::default());
+    let mut cursor = log.cursor(Offset(start), CursorOptions::stored());
     let mut found = Vec::new();
     loop {
         match step(&mut cursor) {

@@ -80,7 +80,7 @@ fn append(
 }
 
 fn scan(job: &Job<'_>, log: &Arc<Log>) -> Result<()> {
-    let mut cursor = log.cursor(Offset::ZERO, CursorOptions::default());
+    let mut cursor = log.cursor(Offset::ZERO, CursorOptions::stored());
     let mut found = 0;
     loop {
         let records = cursor.next_records(1000)?;
@@ -100,7 +100,7 @@ fn random(job: &Job<'_>, log: &Arc<Log>) -> Result<()> {
     let options = CursorOptions {
         // The one batch.
         read_bytes: 1,
-        ..CursorOptions::default()
+        ..CursorOptions::stored()
     };
     let mut cursor = log.cursor(Offset::ZERO, options);
     at_random(job.size, log.end_offset().0 as u64, |offset| {

@@ -36,8 +36,8 @@ public final class Retention {
     }
 
     private static void run(KlogManager manager, KlogLog log) {
-        // Retention stops at the first unexpired segment, so discard the records of earlier runs. -1 means all.
-        log.deleteRecords(-1);
+        // Retention stops at the first unexpired segment, so discard the records of earlier runs.
+        log.deleteRecords(log.endOffset());
 
         // Write three segments that are 4, 2 and 0 hours old. A log normally rolls by itself, as its limits require.
         for (int hours = 4; hours >= 0; hours -= 2) {

@@ -36,7 +36,7 @@ pub(super) fn from_array(records: *const klog_record, count: usize) -> Result<Ve
 pub(super) fn from_packed(buf: *const c_void, len: usize) -> Result<Vec<Message>> {
     let (mut reader, mut all) = (PackedReader::new(bytes(buf, len, "buf")?)?, Vec::new());
     while let Some(record) = reader.next_record()? {
-        let time = (record.timestamp != NOW).then_some(record.timestamp.0);
+        let time = Some(record.timestamp.0).filter(|time| ![0, NOW.0].contains(time));
         all.push(Message::copy_of(
             record.key,
             record.value,

@@ -155,7 +155,7 @@ pub struct klog_record {
     /// The record's offset. Set by reads, ignored by appends.
     pub offset: i64,
     /// Milliseconds since 1970. An append uses it only with KLOG_RECORD_HAS_TIMESTAMP. Without that flag it must be 0 or
-    /// KLOG_TIMESTAMP_NOW, and both mean now. In klog_append_one, 0 means 1970.
+    /// KLOG_TIMESTAMP_NOW, and both mean now.
     pub timestamp_ms: i64,
     /// Leader epoch of its batch, -1 for none. Set by reads, ignored by appends.
     pub leader_epoch: i32,

@@ -120,8 +120,8 @@ impl Log {
     }
 
     /// Appends encoded batches, all or nothing. A client appends one batch, or messages of magic 0 and 1, which are converted
-    /// to one. A follower appends any number. An incomplete batch at the end is ignored; without a whole one the result has the
-    /// offsets -1. [`Error::record_errors`] lists invalid records.
+    /// to one. A follower appends any number. An incomplete batch at the end fails with CORRUPT_MESSAGE, except that a follower ignores
+    /// it; without a whole one its result has the offsets -1. [`Error::record_errors`] lists invalid records.
     pub fn append_batches(&self, bytes: &[u8], options: &AppendOptions) -> Result<AppendResult> {
         self.append_encoded(bytes, &self.local.config(), AppendContext::new(options))
     }
@@ -221,6 +221,18 @@ impl Log {
             config.max_message_bytes,
         )
         .inspect_err(|e| self.counters.refused(e, size_bytes))?;
+        // A fetch response may end inside a batch, and the follower fetches that batch again.
+        if analysis.valid_bytes < bytes.len()
+            && origin != Origin::Replication
+            && !config.rules.has_kafkas_calls
+        {
+            let error = Error::corrupt(format!(
+                "the input ends inside the batch that starts at its byte {} of {size_bytes}; pass whole batches",
+                analysis.valid_bytes
+            ));
+            self.counters.refused(&error, size_bytes);
+            return Err(error);
+        }
         if analysis.batches.is_empty() {
             return Ok(self.nothing_appended());
         }

@@ -182,9 +182,29 @@ impl Log {
     }
 
     /// Returns the offset at which readers with this isolation level stop.
-    pub(crate) fn readable_end(&self, isolation: Isolation) -> Offset {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn readable_end(&self, isolation: Isolation) -> Offset {
         let (end, watermarks) = self.ends();
         isolation.limit(end, watermarks)
+    }
+
+    /// The error for a reader that an open transaction has stopped at `offset`.
+    #[cold]
+    pub(crate) fn open_txn_error(&self, offset: Offset) -> Error {
+        let producer = match self.writer.lock().first_open_txn() {
+            Some((first, producer_id)) if first == offset => format!("producer {producer_id}"),
+            // It has just ended.
+            _ => "a producer".to_owned(),
+        };
+        let text = format!(
+            "the open transaction of {producer} stops the read of {} at offset {offset}, before the log end; wait for it, or state \
+             an isolation",
+            self.partition()
+        );
+        self.local
+            .error(ErrorKind::WouldBlock, text)
+            .at_offset(offset)
     }
 
     /// Makes the high watermark manual: from now on the caller sets it, as a broker must. It resumes at its last checkpointed value,

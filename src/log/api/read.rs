@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::txn_index::AbortedTxn;
+use crate::log::read::Corrections;
 use crate::log::read::HeaderCheck;
 use crate::log::{Log, ReadOptions, ReadResult, SegmentList, TimeTarget, View};
 use crate::segment::RecordTime;
@@ -88,13 +89,13 @@ impl Log {
         self.read_from(from, |from| self.reader.aborted_txns(from, upto))
     }
 
-    /// Returns the aborted transactions that overlap `offsets` and are missing from the transaction indexes.
-    pub(crate) fn unindexed_aborts(
+    /// Returns what the transaction indexes get wrong about `offsets`.
+    pub(crate) fn index_corrections(
         &self,
         segments: &SegmentList,
         offsets: Range<Offset>,
-    ) -> Result<Vec<AbortedTxn>> {
-        self.reader.unindexed_aborts(segments, offsets)
+    ) -> Result<Corrections> {
+        self.reader.index_corrections(segments, offsets)
     }
 
     /// Returns the first range within `offsets` whose records were dropped by *salvage*, the repair that removes corrupt batches.

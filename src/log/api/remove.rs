@@ -66,18 +66,20 @@ impl Log {
         self.counters.set_retention_percent(percent);
     }
 
-    /// Raises the log start offset to `before`, as DeleteRecords does, whatever the cleanup policy is. -1 stands for the high
-    /// watermark. Returns the log start offset, which never falls. Fails with OFFSET_OUT_OF_RANGE if `before` is above the high
-    /// watermark or below -1.
+    /// Raises the log start offset to `before`, as DeleteRecords does, whatever the cleanup policy is. Returns the log start offset,
+    /// which never falls. Fails with OFFSET_OUT_OF_RANGE if `before` is negative or above the high watermark.
     #[doc(hidden)]
     pub fn delete_records(&self, before: Offset) -> Result<Offset> {
-        let before = if before == Offset::NONE {
-            self.high_watermark()
-        } else {
-            before
-        };
-        self.count_unread(self.remover.delete_records(before))?;
+        self.count_unread(self.remover.delete_records(self.deletion_target(before)))?;
         Ok(self.start_offset())
+    }
+
+    /// In Kafka -1 stands for the high watermark. Otherwise it is refused, because it is also what a group without a commit has.
+    pub(crate) fn deletion_target(&self, before: Offset) -> Offset {
+        if before == Offset::NONE && self.config().rules.has_kafkas_calls {
+            return self.high_watermark();
+        }
+        before
     }
 
     /// Makes `target` the log end offset, and caps the high watermark and the log start offset at it. The whole batch that holds
@@ -100,7 +102,7 @@ impl Log {
             return Ok(());
         }
         let text = format!(
-            "cannot truncate {} exactly at offset {target}, because its batch also holds the records from {first} on; \
+            "cannot truncate {} at offset {target}, because its batch also holds the records from {first} on; \
              truncate at {first}, or append each record that may be truncated as its own batch",
             self.partition()
         );

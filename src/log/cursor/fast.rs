@@ -9,7 +9,6 @@ use crate::format::batch::BatchHeader;
 use crate::format::decoder;
 use crate::format::packed::PackedWriter;
 use crate::format::record::BatchFacts;
-use crate::log::read::Isolation;
 use crate::segment::POINT_BYTES_MAX;
 use crate::types::Offset;
 
@@ -68,9 +67,9 @@ impl Cursor {
             return Ok(false);
         }
         let point = match found {
-            // Use the batch, unless it is transactional and the cursor is read-committed. Such a batch may have been aborted.
+            // Use the batch, unless it may have been aborted and the cursor would then skip it.
             Ok(Some(point))
-                if !point.is_transactional || self.options.isolation != Isolation::TxnCommitted =>
+                if !point.is_transactional || !self.options.isolation.follows_transactions() =>
             {
                 point
             }
@@ -145,8 +144,9 @@ impl Cursor {
         self.returned = 0;
         let mut packed = Packed::default();
         if self.batch_at >= self.filled && !self.fill_and_check(max)? {
-            // Only the general path resets an inner bound.
-            return Ok(self.inner_bound.is_none().then_some(packed));
+            // Only the general path resets an inner bound, and reports an open transaction.
+            let is_at_end = self.inner_bound.is_none() && self.stopped_at.is_none();
+            return Ok(is_at_end.then_some(packed));
         }
         while self.inner_bound.is_none()
             && let Some(rest) = self.buffer.get(self.batch_at..self.filled)

@@ -48,11 +48,23 @@ pub struct CursorOptions {
     pub read_bytes: usize,
     /// Whether control records are returned.
     pub control_records: ControlRecords,
-    /// The offset at which the cursor stops. [`Isolation::TxnCommitted`] also skips the records of aborted transactions.
+    /// The offset at which the cursor stops. The default and [`Isolation::TxnCommitted`] also skip the records of aborted transactions.
     pub isolation: Isolation,
     /// The size of the largest batch that is read into memory, in bytes; 0 for no limit. A larger batch fails with TOO_LARGE, and
     /// so does one that needs a few times this size for decompression.
     pub batch_bytes_max: usize,
+}
+
+impl CursorOptions {
+    /// The default options, but for all stored records, whatever has become of their transactions.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stored() -> Self {
+        Self {
+            isolation: Isolation::LogEnd,
+            ..Self::default()
+        }
+    }
 }
 
 /// What a cursor does with control records.
@@ -86,8 +98,10 @@ pub struct Cursor {
     /// The position in `buffer` of the next batch to decode. Setting it to `filled` discards the rest of the buffer.
     batch_at: usize,
     decoder: RecordDecoder,
-    /// Recognizes the batches of aborted transactions, for [`Isolation::TxnCommitted`].
+    /// Recognizes the batches of aborted transactions, if the isolation skips them.
     aborted: Aborted,
+    /// The first offset of the open transaction at which the last read has stopped, for [`Isolation::Decided`].
+    stopped_at: Option<Offset>,
     /// The batch whose records are only partly decoded.
     current: Option<Current>,
     /// The inner bound: the offset at which the isolation makes the cursor stop, if that is inside the batch in `buffer`.
@@ -147,6 +161,7 @@ impl Log {
             batch_at: 0,
             decoder,
             aborted: Aborted::default(),
+            stopped_at: None,
             current: None,
             inner_bound: None,
             decoded: Vec::new(),
@@ -306,7 +321,25 @@ impl Cursor {
     ///
     /// A truncation drops the records that were read ahead. If it removed records below the position, one call fails with
     /// [`Error::is_log_truncation`], even one for 0 records, and the cursor moves to [`Error::resume_offset`].
+    ///
+    /// With the default isolation, a call fails with WOULD_BLOCK while an open transaction keeps the cursor from the next records.
     pub fn next_records(&mut self, max: usize) -> Result<RecordSlice<'_>> {
+        if self.next_readable(max)?.is_empty() && max > 0 {
+            self.check_not_stopped()?;
+        }
+        Ok(self.given_last())
+    }
+
+    /// Fails if the last read was empty only because a transaction is open.
+    pub(crate) fn check_not_stopped(&self) -> Result<()> {
+        match self.stopped_at {
+            Some(offset) => Err(self.log.open_txn_error(offset)),
+            None => Ok(()),
+        }
+    }
+
+    /// As [`Self::next_records`], but an open transaction acts as the end of the log.
+    pub(crate) fn next_readable(&mut self, max: usize) -> Result<RecordSlice<'_>> {
         if self.has_missed_truncation() {
             self.handle_truncation()?;
         }
@@ -387,6 +420,7 @@ impl Cursor {
             self.options.read_bytes
         };
         self.last_read_bytes = wanted;
+        self.stopped_at = None;
         self.grow_buffer(wanted)?;
         let mut options = ReadOptions {
             max_bytes: wanted,
@@ -395,7 +429,7 @@ impl Cursor {
             ..ReadOptions::default()
         };
         let from = self.next;
-        let (read, aborted) = loop {
+        let (read, mut aborted) = loop {
             match self.log.read_with_aborted(from, &mut self.buffer, &options) {
                 // The first batch does not fit, so grow the buffer and read again. That happens a second time only if the log was truncated
                 // meanwhile, and now has a larger batch at this offset.
@@ -446,12 +480,16 @@ impl Cursor {
                 other => break other.map_err(|e| self.resume_after(e))?,
             }
         };
-        if self.options.isolation == Isolation::TxnCommitted {
-            // With an inner bound, the read used `Isolation::LogEnd`, which returns no aborted transactions.
-            self.aborted = Aborted::new(match self.inner_bound {
-                Some(_) => self.log.aborted_txns(from, read.next_offset)?,
-                None => aborted,
-            });
+        // With an inner bound, the read used `Isolation::LogEnd`, which returns no aborted transactions.
+        if self.inner_bound.is_some() && self.options.isolation.follows_transactions() {
+            aborted = self.log.aborted_txns(from, read.next_offset)?;
+        }
+        self.aborted = Aborted::new(aborted);
+        if self.options.isolation == Isolation::Decided
+            && read.bytes == 0
+            && read.next_offset < read.log_end_offset
+        {
+            self.stopped_at = Some(read.decided_offset);
         }
         self.origin = (read.segment_base_offset, read.position);
         self.has_reported_end = false;
@@ -472,9 +510,9 @@ impl Cursor {
     #[cold]
     fn ends_early(&self) -> bool {
         let is_read_only_and_corrupt = self.log.published.check_not_blocked().is_err();
-        let is_read_committed = self.options.isolation == Isolation::TxnCommitted;
+        let stops_at_txns = self.options.isolation.follows_transactions();
         is_read_only_and_corrupt
-            || (is_read_committed && self.log.reader.check_no_lost_marker().is_err())
+            || (stops_at_txns && self.log.reader.check_no_lost_marker().is_err())
     }
 
     /// Moves past the corrupt range that `error` reports, if it reports one.

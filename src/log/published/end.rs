@@ -50,9 +50,17 @@ pub struct Watermarks {
     pub high_watermark: Offset,
     /// The first offset of the oldest transaction that is still open, or whose marker is at or above the high watermark.
     pub first_unstable: Option<Offset>,
+    /// The first offset of the oldest transaction that is still open. A log with Kafka's calls has none, because its default readers
+    /// do not stop there.
+    pub first_undecided: Option<Offset>,
 }
 
 impl Watermarks {
+    /// Returns the offset below which every transaction has its marker, in a log that ends at `end`.
+    pub(crate) fn decided_offset(&self, end: Offset) -> Offset {
+        self.first_undecided.map_or(end, |first| first.min(end))
+    }
+
     /// Returns the last stable offset, at which read-committed readers stop (tests/spec/state.md 5.3).
     #[must_use]
     pub fn last_stable_offset(&self) -> Offset {
@@ -71,6 +79,8 @@ pub(super) struct PublishedEnd {
     high_watermark: AtomicI64,
     /// The first unstable offset, or -1 if there is none.
     first_unstable: AtomicI64,
+    /// The first undecided offset, or -1 if there is none.
+    first_undecided: AtomicI64,
 }
 
 impl PublishedEnd {
@@ -89,6 +99,10 @@ impl PublishedEnd {
             .store(watermarks.high_watermark.0, Release);
         self.first_unstable
             .store(watermarks.first_unstable.unwrap_or(Offset::NONE).0, Release);
+        self.first_undecided.store(
+            watermarks.first_undecided.unwrap_or(Offset::NONE).0,
+            Release,
+        );
         self.version.store(version + 2, Release);
         // The stores must be visible before the caller checks for waiting readers, or a wake-up could be lost (`waits.rs`).
         fence(SeqCst);
@@ -104,9 +118,11 @@ impl PublishedEnd {
                 position: self.position.load(SeqCst),
             };
             let first_unstable = Offset(self.first_unstable.load(SeqCst));
+            let first_undecided = Offset(self.first_undecided.load(SeqCst));
             let watermarks = Watermarks {
                 high_watermark: Offset(self.high_watermark.load(SeqCst)),
                 first_unstable: Some(first_unstable).filter(|first| first.0 >= 0),
+                first_undecided: Some(first_undecided).filter(|first| first.0 >= 0),
             };
             if before.is_multiple_of(2) && self.version.load(SeqCst) == before {
                 return (end, watermarks);
@@ -137,6 +153,7 @@ mod tests {
         let marks = |n: i64| Watermarks {
             high_watermark: Offset(n - 1),
             first_unstable: (n % 2 == 0).then_some(Offset(n / 2)),
+            first_undecided: (n % 3 == 0).then_some(Offset(n / 3)),
         };
         let published = PublishedEnd::default();
         published.publish(end(0), marks(0));

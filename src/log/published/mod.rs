@@ -401,6 +401,7 @@ impl Truncation<'_> {
         let watermarks = Watermarks {
             high_watermark,
             first_unstable: Some(start),
+            first_undecided: Some(start),
         };
         self.0.end.publish(end, watermarks);
     }

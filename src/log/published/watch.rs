@@ -20,15 +20,18 @@ pub enum WaitKind {
     /// The offset below which the records survive power loss. This is normally the recovery point. It can be higher after an *atomic
     /// write* (one append to several logs), because a journal makes those records durable without a flush.
     Durable,
+    /// The first offset of the oldest open transaction, or else the log end offset. A cursor stops there by default.
+    Decided,
 }
 
 impl WaitKind {
     /// All kinds, in the order of their discriminants.
-    pub(crate) const ALL: [Self; 4] = [
+    pub(crate) const ALL: [Self; 5] = [
         Self::LogEnd,
         Self::HighWatermark,
         Self::LastStable,
         Self::Durable,
+        Self::Decided,
     ];
 }
 
@@ -190,6 +193,7 @@ impl Published {
             WaitKind::HighWatermark => watermarks.high_watermark,
             WaitKind::LastStable => watermarks.last_stable_offset(),
             WaitKind::Durable => self.durable_offset(),
+            WaitKind::Decided => watermarks.decided_offset(end.offset),
         };
         (end, value)
     }

@@ -2,6 +2,7 @@
 //!
 //! Implements tests/spec/log.md 5.4, and tests/spec/state.md 5.6 and 5.7.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::{LogEnd, Reader, SegmentList};
@@ -80,16 +81,32 @@ impl Aborted {
     }
 }
 
-/// Returns the entries of the transaction indexes that overlap the offsets `from..upto`, in index order.
+/// Returns the entries of the transaction indexes that overlap `offsets`, in index order, except those that the log has `disproved`.
 pub(super) fn overlapping(
     segments: &SegmentList,
-    from: Offset,
-    upto: Offset,
+    offsets: Range<Offset>,
+    disproved: &[AbortedTxn],
 ) -> Result<Vec<AbortedTxn>> {
+    let mut found = searched(segments, offsets.clone(), disproved)?;
+    found.retain(|txn| txn.first_offset < offsets.end);
+    Ok(found)
+}
+
+/// Returns the entries that the search of [`overlapping`] relies on. They include those that start after `offsets`, up to the one that
+/// ends the search.
+pub(super) fn searched(
+    segments: &SegmentList,
+    offsets: Range<Offset>,
+    disproved: &[AbortedTxn],
+) -> Result<Vec<AbortedTxn>> {
+    let (from, upto) = (offsets.start, offsets.end);
     let mut found = Vec::new();
     for segment in segments.from_floor(from) {
         for txn in segment.aborted_txns()?.iter() {
-            if txn.last_offset >= from && txn.first_offset < upto {
+            if disproved.contains(txn) {
+                continue;
+            }
+            if txn.last_offset >= from {
                 found.push(*txn);
             }
             // Every transaction that started below `upto` had ended by this entry, so no later entry can overlap.
@@ -102,8 +119,7 @@ pub(super) fn overlapping(
 }
 
 impl Reader {
-    /// Returns the aborted transactions that overlap `from..upto`, including those that a truncated or missing transaction index
-    /// lacks, which `txn_audit.rs` finds in the log.
+    /// Returns the aborted transactions that overlap `from..upto`, with the corrections that `txn_audit.rs` finds in the log.
     pub(crate) fn aborted_txns(&self, from: Offset, upto: Offset) -> Result<Vec<AbortedTxn>> {
         self.local.check_open()?;
         let segments = self.published.segments();
@@ -117,8 +133,9 @@ impl Reader {
                 .error(ErrorKind::OffsetOutOfRange, text)
                 .at_offset(from));
         }
-        let mut txns = overlapping(&segments, from, upto)?;
-        txns.extend(self.unindexed_aborts(&segments, from..upto)?);
+        let corrections = self.index_corrections(&segments, from..upto)?;
+        let mut txns = overlapping(&segments, from..upto, &corrections.disproved)?;
+        txns.extend(corrections.missing);
         Ok(txns)
     }
 }

@@ -11,6 +11,7 @@ mod committed;
 mod lookup;
 mod options;
 mod txn_audit;
+mod txn_claims;
 mod view;
 
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use crate::types::{Offset, to_usize};
 pub(super) use committed::Aborted;
 pub use lookup::TimeTarget;
 pub use options::{FirstBatch, Isolation, ReadCut, ReadOptions, ReadResult};
+pub(crate) use txn_audit::Corrections;
 use txn_audit::TxnAudit;
 pub(super) use view::HeaderCheck;
 pub use view::View;
@@ -70,20 +72,30 @@ impl Reader {
             return Ok(empty);
         };
         let (mut found, has_txns) = read_segment(&place, buffer, options, &empty)?;
-        if options.isolation == Isolation::TxnCommitted {
-            let read_upto = found.position + found.bytes as u64;
-            let Place { segments, end, .. } = &place;
-            // As in Kafka, the aborted transactions are listed up to an upper bound of the offsets read, not up to the exact end.
-            let bound = committed::upper_bound(segments, &place.segment, read_upto, *end)?;
-            // A corrupt index entry must not hide an aborted transaction.
-            found.aborted_upto = bound.max(found.next_offset);
-            if let Some(aborted) = aborted {
-                *aborted = committed::overlapping(segments, start, found.aborted_upto)?;
-                // Add the aborts that the transaction indexes lack. That may scan segments, so it is done only for transactional batches.
-                if has_txns {
-                    aborted.extend(self.unindexed_aborts(segments, start..found.next_offset)?);
-                }
+        let mut upto = found.next_offset;
+        let lists_aborted = match options.isolation {
+            Isolation::TxnCommitted => {
+                let read_upto = found.position + found.bytes as u64;
+                let Place { segments, end, .. } = &place;
+                // As in Kafka, the aborted transactions are listed up to an upper bound of the offsets read, not up to the exact end.
+                let bound = committed::upper_bound(segments, &place.segment, read_upto, *end)?;
+                // A corrupt index entry must not hide an aborted transaction.
+                upto = bound.max(upto);
+                found.aborted_upto = upto;
+                true
             }
+            Isolation::Decided => has_txns && !self.local.config().rules.has_kafkas_calls,
+            Isolation::LogEnd | Isolation::HighWatermark => false,
+        };
+        if lists_aborted && let Some(aborted) = aborted {
+            // The audit may scan segments, so it is done only for transactional batches.
+            let mut corrections = Corrections::default();
+            if has_txns {
+                corrections = self.index_corrections(&place.segments, start..found.next_offset)?;
+            }
+            *aborted =
+                committed::overlapping(&place.segments, start..upto, &corrections.disproved)?;
+            aborted.extend(corrections.missing);
         }
         Ok(found)
     }
@@ -157,6 +169,7 @@ impl Reader {
             log_start_offset: log_start,
             high_watermark: watermarks.high_watermark,
             last_stable_offset: watermarks.last_stable_offset(),
+            decided_offset: watermarks.decided_offset(end.offset),
             log_end_offset: end.offset,
             aborted_upto: Offset::NONE,
             segment_base_offset: Offset::NONE,
@@ -167,7 +180,7 @@ impl Reader {
             // There is nothing to read. That is an error if corruption has caused it, which can happen in two ways.
             // One: a read-only log ends early, because a corrupt batch *blocks* it.
             self.published.check_not_blocked()?;
-            // Two: a committed read has stopped below the high watermark, at a transaction that only seems open because its marker
+            // Two: the read has stopped below the high watermark, at a transaction that only seems open because its marker
             // is corrupt.
             if upper < watermarks.high_watermark {
                 self.check_no_lost_marker()?;

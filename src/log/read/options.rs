@@ -27,19 +27,28 @@ pub enum ReadCut {
     AtMaxBytes,
 }
 
-/// How far a reader may read: Kafka's `FetchIsolation` (tests/spec/state.md 9).
+/// How far a reader may read: klog's default, and Kafka's `FetchIsolation` (tests/spec/state.md 9).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Isolation {
-    /// Up to the log end offset.
-    #[default]
+    /// Up to the log end offset, with the records of open and aborted transactions.
     LogEnd,
     /// Up to the high watermark.
     HighWatermark,
     /// Up to the last stable offset. The result includes aborted batches, and comes with the list of their transactions.
     TxnCommitted,
+    /// Up to the first open transaction, or else the log end offset. A cursor skips aborted records. If that transaction stops it, and
+    /// it does not wait, it fails with WOULD_BLOCK. With `klog.defaults=kafka` this is [`Self::LogEnd`].
+    #[default]
+    Decided,
 }
 
 impl Isolation {
+    /// Whether a cursor stops at an open transaction, and skips an aborted one.
+    #[inline]
+    pub(crate) fn follows_transactions(self) -> bool {
+        matches!(self, Self::TxnCommitted | Self::Decided)
+    }
+
     /// Returns the first offset that a reader with this isolation may not read.
     #[inline]
     pub(crate) fn limit(self, end: LogEnd, watermarks: Watermarks) -> Offset {
@@ -47,6 +56,7 @@ impl Isolation {
             Self::LogEnd => end.offset,
             Self::HighWatermark => watermarks.high_watermark,
             Self::TxnCommitted => watermarks.last_stable_offset(),
+            Self::Decided => watermarks.decided_offset(end.offset),
         }
     }
 }
@@ -90,6 +100,8 @@ pub struct ReadResult {
     pub high_watermark: Offset,
     /// The last stable offset, where a read with [`Isolation::TxnCommitted`] stops.
     pub last_stable_offset: Offset,
+    /// Where a read with [`Isolation::Decided`] stops.
+    pub decided_offset: Offset,
     /// The log end offset: the next offset to be assigned.
     pub log_end_offset: Offset,
     /// With [`Isolation::TxnCommitted`], the upper bound to pass to [`crate::log::Log::aborted_txns`]. It is -1 with another
@@ -111,6 +123,7 @@ impl ReadResult {
             Isolation::LogEnd => self.log_end_offset,
             Isolation::HighWatermark => self.high_watermark,
             Isolation::TxnCommitted => self.last_stable_offset,
+            Isolation::Decided => self.decided_offset,
         }
     }
 }

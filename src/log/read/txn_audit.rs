@@ -1,7 +1,7 @@
 //! Checks transaction indexes against the log before a committed read or the cleaner relies on them.
 //!
-//! A `.txnindex` has no checksum and exists only if a transaction was aborted, so a truncated or missing file looks healthy.
-//! Each segment is therefore scanned once, at first use. Entries that the index files lack are kept in memory, and no file is changed.
+//! A `.txnindex` has no checksum and exists only if a transaction was aborted, so a truncated, missing or altered file looks healthy.
+//! Each segment is therefore scanned once, at first use. The corrections are kept in memory, and no file is changed.
 //!
 //! Only index entries that were read from files are in doubt, not those that this process has added itself. The files are read when the
 //! log is loaded. They may be read again after a truncation, or after an *erasure*: a replacement of closed segments that may have removed
@@ -13,7 +13,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::{LogEnd, Reader};
+use super::Reader;
+use super::committed::searched;
+use super::txn_claims::Claims;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::Batch;
 use crate::format::names::SegmentFileKind;
@@ -40,17 +42,28 @@ pub(super) struct TxnAudit {
     checked: SortedSet<Offset>,
     /// The aborted transactions that the indexes lack, sorted by the offset of their marker.
     unindexed: Vec<AbortedTxn>,
+    /// The index entries that the log contradicts.
+    disproved: Vec<AbortedTxn>,
     /// The error for each corrupt range that may have held the marker of a transaction, by the first offset of the range.
     lost_markers: SortedMap<Offset, Error>,
 }
 
+/// What the transaction indexes get wrong about a range of offsets.
+#[derive(Debug, Default)]
+pub(crate) struct Corrections {
+    /// The aborted transactions that they lack.
+    pub(crate) missing: Vec<AbortedTxn>,
+    /// The entries that must be ignored.
+    pub(crate) disproved: Vec<AbortedTxn>,
+}
+
 impl Reader {
-    /// Returns the aborted transactions that overlap `offsets` and are missing from the transaction indexes.
-    pub(crate) fn unindexed_aborts(
+    /// Checks the segments that hold `offsets`, unless that is done.
+    pub(crate) fn index_corrections(
         &self,
         segments: &SegmentList,
         offsets: Range<Offset>,
-    ) -> Result<Vec<AbortedTxn>> {
+    ) -> Result<Corrections> {
         let mut audit = self.audit.lock();
         let audit = audit.get_or_insert_default();
         let truncations = self.published.truncations();
@@ -71,25 +84,43 @@ impl Reader {
         // `loaded_below` is the log end offset when the indexes were last read from their files. This process has indexed all later
         // transactions itself, so only the segments below that offset are checked.
         let loaded_below = self.loaded_below.max(audit.reloaded_below);
-        // There is no segment to check. But an earlier check may have found a transaction that extends into `offsets`, so the result is
-        // certainly empty only if none was found.
-        if offsets.start >= loaded_below && audit.unindexed.is_empty() {
-            return Ok(Vec::new());
-        }
-        for segment in segments.range(offsets.start, offsets.end.min(loaded_below)) {
-            let base = segment.base_offset();
-            if !audit.checked.contains(&base) {
-                self.audit_first(segments.from_floor(base), self.published.ends().0, audit)?;
-                audit.checked.insert(base);
-                debug_assert!(
-                    audit.unindexed.is_sorted_by_key(|txn| txn.last_offset),
-                    "unindexed aborts are sorted by their markers"
-                );
+        let mut doubted = offsets.start..offsets.end.min(loaded_below);
+        // But the segment that was active then has both kinds of entries, and a corrupt one may seem to reach the later transactions.
+        if offsets.start >= loaded_below
+            && let Some(segment) = segments.floor(offsets.start)
+            && segment.base_offset() < loaded_below
+        {
+            let spans = |txn: &AbortedTxn| {
+                txn.first_offset < loaded_below && txn.last_offset >= offsets.start
+            };
+            if segment.aborted_txns()?.iter().any(spans) {
+                doubted.start = segment.base_offset();
             }
         }
+        while !doubted.is_empty() {
+            let disproved_before = audit.disproved.len();
+            for segment in segments.range(doubted.start, doubted.end) {
+                if !audit.checked.contains(&segment.base_offset()) {
+                    self.audit_segment(segments, segment.base_offset(), audit)?;
+                    audit.checked.insert(segment.base_offset());
+                }
+            }
+            if audit.disproved.len() == disproved_before {
+                break;
+            }
+            // The earlier checks have taken a disproved entry for the abort that it may replace.
+            audit.checked.clear();
+        }
+        debug_assert!(
+            audit.unindexed.is_sorted_by_key(|txn| txn.last_offset),
+            "unindexed aborts are sorted by their markers"
+        );
         let overlaps =
             |txn: &&AbortedTxn| txn.last_offset >= offsets.start && txn.first_offset < offsets.end;
-        Ok(audit.unindexed.iter().filter(overlaps).copied().collect())
+        Ok(Corrections {
+            missing: audit.unindexed.iter().filter(overlaps).copied().collect(),
+            disproved: audit.disproved.clone(),
+        })
     }
 
     /// Fails if the transaction at the last stable offset may be open only because its marker is corrupt. Committed reads stop
@@ -102,7 +133,7 @@ impl Reader {
             return Ok(());
         }
         // Called only to check the segment that holds `stable`, which fills `lost_markers`.
-        self.unindexed_aborts(&self.published.segments(), stable..stable.saturating_next())?;
+        self.index_corrections(&self.published.segments(), stable..stable.saturating_next())?;
         let audit = self.audit.lock();
         // The transaction starts at `stable`, so its marker can be in any corrupt range from there on.
         let lost = audit
@@ -114,15 +145,16 @@ impl Reader {
         }
     }
 
-    /// Checks the first of `segments`: follows each transaction with records in it to its marker, which may be in a later segment,
-    /// and records the aborts that the indexes lack.
-    fn audit_first(
-        &self,
-        segments: &[Arc<Segment>],
-        end: LogEnd,
-        audit: &mut TxnAudit,
-    ) -> Result<()> {
-        let unindexed = &mut audit.unindexed;
+    /// Checks the segment at `base`: follows each transaction with records in it to its marker, which may be in a later segment.
+    /// Records the aborts that the indexes lack, and the entries that the markers contradict.
+    fn audit_segment(&self, all: &SegmentList, base: Offset, audit: &mut TxnAudit) -> Result<()> {
+        let end = self.published.ends().0;
+        let segments = all.from_floor(base);
+        let next_base = segments
+            .get(1)
+            .map_or(end.offset, |next| next.base_offset());
+        let mut claims = Claims::new(searched(all, base..next_base, &audit.disproved)?);
+        let (unindexed, disproved) = (&mut audit.unindexed, &mut audit.disproved);
         // Tracks the open transactions. `txns.batch` returns a transaction if the batch is the marker that aborts it.
         let mut txns = TxnReplay::default();
         let start = self.published.start_offset();
@@ -132,13 +164,21 @@ impl Reader {
             if !is_first && txns.first_open().is_none() {
                 break;
             }
-            let missing_before = unindexed.len();
-            let indexed = segment.aborted_txns()?;
+            let wrong_before = unindexed.len() + disproved.len();
+            let mut indexed = segment.aborted_txns()?;
+            if !disproved.is_empty() {
+                Arc::make_mut(&mut indexed).retain(|entry| !disproved.contains(entry));
+            }
             let offsets = segment.base_offset()..limit;
             let len = end.bytes_of(segment);
             let mut reader = BatchReader::of_file(segment.file(), len, offsets, Consumer::Lookup);
             while is_first || txns.first_open().is_some() {
-                let scanned = match reader.step()? {
+                let step = reader.step()?;
+                if matches!(step, Step::Corrupt(_)) {
+                    // The index may be the only evidence of a marker in those bytes.
+                    claims = Claims::default();
+                }
+                let scanned = match step {
                     Step::Batch(scanned) => scanned,
                     // Without an open transaction, no marker that matters can have been lost.
                     Step::Corrupt(_) if txns.first_open().is_none() => continue,
@@ -172,11 +212,17 @@ impl Reader {
                 {
                     add_if_missing(txn, &indexed, unindexed);
                 }
+                claims.check(
+                    &scanned.header,
+                    marker.as_ref(),
+                    txns.first_open(),
+                    disproved,
+                );
             }
-            if unindexed.len() > missing_before {
+            if unindexed.len() + disproved.len() > wrong_before {
                 self.local.emit(EventKind::Repaired, |event| Event {
                     text: format!(
-                        "{} lacks aborted transactions, which are now taken from the log; `klog repair` rebuilds the file",
+                        "{} lacks aborted transactions or has wrong ones, so they are now taken from the log; `klog repair` rebuilds the file",
                         segment.path(SegmentFileKind::TxnIndex).display()
                     ),
                     ..event

@@ -332,7 +332,11 @@ impl Remover {
     /// Raises the log start offset to `before`, and removes the leader epochs below it.
     pub(crate) fn delete_records(&self, before: Offset) -> Result<()> {
         if before.0 < 0 {
-            let text = format!("records cannot be deleted below the offset {before}");
+            let text = format!(
+                "cannot delete the records of {} before the negative offset {before}; to delete all of them, pass the log end offset \
+                 (klog_log_end_offset)",
+                self.local.partition()
+            );
             return Err(self
                 .local
                 .error(ErrorKind::OffsetOutOfRange, text)

@@ -45,7 +45,7 @@ use crate::io::sync::{Condvar, Mutex, MutexGuard};
 use crate::segment::{Segment, SegmentWriter};
 use crate::state::epochs::EpochCache;
 use crate::state::producers::Producers;
-use crate::types::Offset;
+use crate::types::{Offset, ProducerId};
 
 pub(super) use append::{Attempt, Incoming, check_expected_end, would_block};
 pub(super) use atomic::Tail;
@@ -359,11 +359,24 @@ impl WriterGuard<'_> {
             let partly_deleted = &self.state.partly_deleted;
             first_unstable = partly_deleted.first_unstable(self.producers());
         }
+        let mut first_undecided = None;
+        if first_unstable.is_some() && !self.local.config().rules.has_kafkas_calls {
+            first_undecided = self.first_open_txn().map(|(offset, _)| offset);
+        }
         let watermarks = Watermarks {
             high_watermark: self.state.high_watermark,
             first_unstable,
+            first_undecided,
         };
         self.published.publish_end(self.state.log_end(), watermarks);
+    }
+
+    /// The first remaining offset of the open transaction that stops readers, and its producer.
+    pub(super) fn first_open_txn(&self) -> Option<(Offset, ProducerId)> {
+        let start = self.published.start_offset();
+        self.state
+            .partly_deleted
+            .first_open(self.producers(), start)
     }
 
     /// Repeats [`Self::search_partly_deleted`] after the log was loaded. The search may have failed during loading, when no event can

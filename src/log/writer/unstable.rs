@@ -95,6 +95,24 @@ impl PartlyDeleted {
             .first_unstable_from(self.limit(self.start));
         remaining.chain(whole).min()
     }
+
+    /// Returns the first remaining offset of the open transaction that stops readers, as of the last search, and its producer.
+    pub(super) fn first_open(
+        &self,
+        producers: &Producers,
+        start: Offset,
+    ) -> Option<(Offset, ProducerId)> {
+        let limit = self.limit(start);
+        let mut first = producers.transactions.first_open_from(limit);
+        for txn in producers.transactions.unstable_below(limit) {
+            let search = self.searches.get(&txn.first_offset);
+            let offset = search.map_or(txn.first_offset, |search| search.offset);
+            if txn.marker.is_none() && first.is_none_or(|(first, _)| offset < first) {
+                first = Some((offset, txn.producer_id));
+            }
+        }
+        first
+    }
 }
 
 impl Search {

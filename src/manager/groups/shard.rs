@@ -225,7 +225,7 @@ impl Shard {
         let options = CursorOptions {
             read_bytes: if is_one_write { WRITE_BYTES } else { 0 },
             control_records: ControlRecords::Show,
-            ..CursorOptions::default()
+            ..CursorOptions::stored()
         };
         let mut cursor = log.cursor(Offset(self.next), options).without_refresh();
         loop {

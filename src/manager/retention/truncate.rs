@@ -22,6 +22,17 @@ pub(in crate::manager) enum PartialBatch {
     Refuse,
 }
 
+impl PartialBatch {
+    /// A replica can fetch the earlier records of the batch again. Any other log would lose them.
+    pub(in crate::manager) fn default_for(log: &Log) -> Self {
+        if log.is_watermark_manual() || log.config().rules.has_kafkas_calls {
+            Self::Remove
+        } else {
+            Self::Refuse
+        }
+    }
+}
+
 impl Retention {
     pub(crate) fn truncate_to(
         &self,
@@ -110,11 +121,7 @@ impl Retention {
 
     pub(crate) fn delete_records(&self, log: &Arc<Log>, before: Offset) -> Result<Offset> {
         let (high_watermark, start) = (log.high_watermark(), log.start_offset());
-        let target = if before == Offset::NONE {
-            high_watermark
-        } else {
-            before
-        };
+        let target = log.deletion_target(before);
         if target <= start || target > high_watermark {
             return log.delete_records(before);
         }

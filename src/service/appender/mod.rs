@@ -220,6 +220,10 @@ impl Appender {
         self.core.log.now()
     }
 
+    pub(crate) fn log(&self) -> &Log {
+        &self.core.log
+    }
+
     /// Waits until the records of an add are appended, and durable if that is asked for: their offsets. It fails as the
     /// append of these records did. TIMED_OUT, CANCELLED: they are still on their way, and can be waited for again.
     /// INVALID_ARGUMENT for a ticket of another appender, and for one so old that its result is not kept: those of the last

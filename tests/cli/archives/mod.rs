@@ -126,7 +126,7 @@ fn long_names_and_several_directories_go_through_a_pipe() {
     for (source, restored) in [("data", "a"), ("second", "b")] {
         let records = |dir: &str| {
             let logs = tree::partitions(&shell.path().join(dir));
-            let read = |log| shell.run(&format!("klog cat {dir} {log}"));
+            let read = |log| shell.run(&format!("klog cat {dir} {log} --uncommitted"));
             logs.iter().map(read).collect::<Vec<_>>()
         };
         assert_eq!(records(source), records(restored));

@@ -132,7 +132,7 @@ fn fill(log: &Log, count: i64) {
 
 /// The offsets of all records.
 fn offsets(log: &Arc<Log>) -> Vec<i64> {
-    let mut cursor = log.cursor(log.start_offset(), CursorOptions::default());
+    let mut cursor = log.cursor(log.start_offset(), CursorOptions::stored());
     let mut found = Vec::new();
     loop {
         let records = cursor.next_records(1000).unwrap();

@@ -20,7 +20,7 @@ fn compact(manager: &Manager) {
 
 /// Whether the group is told of removed tombstones. Otherwise it must resume at `position`.
 fn is_told(manager: &Manager, group: &str, position: i64) -> bool {
-    let (log, options) = (log(manager, 0), CursorOptions::default());
+    let (log, options) = (log(manager, 0), CursorOptions::stored());
     match manager.resume(&log, group, OffsetReset::Error, options) {
         Ok(mut cursor) => {
             assert_eq!(cursor.position(), Offset(position));

@@ -261,7 +261,7 @@ impl World {
             if pins {
                 disk.pin_everything();
             }
-            let truncated = manager.truncate_to(&handle, Offset(target));
+            let truncated = manager.truncate_as_replica(&handle, Offset(target));
             disk.unpin_everything();
             truncated
         };

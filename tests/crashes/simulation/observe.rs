@@ -259,7 +259,8 @@ impl World {
             // Compaction may have relied on what this truncation removes. It excuses the loss of no further offset.
             let truncated = &mut self.doubts[log].truncated_from;
             *truncated = truncated.or(Some(i64::MAX));
-            let truncate = || manager.truncate_to(found, found.start_offset().max(Offset(gap)));
+            let truncate =
+                || manager.truncate_as_replica(found, found.start_offset().max(Offset(gap)));
             let truncated = self.machine.with_space(truncate);
             truncated.or_else(|e| Rule::Progress.broken(format!("{e:?}")))?;
         }

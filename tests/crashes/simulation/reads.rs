@@ -24,7 +24,7 @@ use super::world::{Outcome, World, dir_of, partition, topic_of};
 pub(super) fn options_of(number: usize) -> CursorOptions {
     CursorOptions {
         isolation: [Isolation::LogEnd, Isolation::TxnCommitted][number],
-        ..CursorOptions::default()
+        ..CursorOptions::stored()
     }
 }
 
@@ -127,7 +127,7 @@ fn reach(model: &LogModel, isolation: Isolation, position: i64, is_at_end: bool)
 pub(super) fn scan(log: &Arc<Log>, isolation: Isolation) -> Checked<Scan> {
     let options = CursorOptions {
         isolation,
-        ..CursorOptions::default()
+        ..CursorOptions::stored()
     };
     Scan::take(&mut log.cursor(log.start_offset(), options), usize::MAX)
         .or_else(|e| Rule::NoFalseAlarm.broken(format!("{e:?}")))

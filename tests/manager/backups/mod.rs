@@ -395,7 +395,7 @@ fn gaps_from_follower_appends_and_truncations_are_not_damage() {
                     .unwrap();
             }
             if let Some(target) = target {
-                manager.truncate_to(&log, Offset(target)).unwrap();
+                manager.truncate_as_replica(&log, Offset(target)).unwrap();
             }
             if rolls {
                 log.roll().unwrap();
@@ -423,7 +423,7 @@ fn a_restored_log_is_not_skipped_where_its_successor_had_a_gap() {
         }
         back_up(disk.clone(), &["/a"]);
         manager
-            .truncate_to(&log, Offset(if is_full { 3 } else { 5 }))
+            .truncate_as_replica(&log, Offset(if is_full { 3 } else { 5 }))
             .unwrap();
         if is_full {
             manager.truncate_fully(&log, Offset(5), None).unwrap();

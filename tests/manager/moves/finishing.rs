@@ -34,7 +34,7 @@ fn change(manager: &Manager, log: &Arc<Log>, random: &mut Random) {
     let (start, end) = (log.start_offset().0, log.end_offset().0);
     let near = Offset(random.between((start - 3).max(0), end + 4));
     match random.below(8) {
-        0 | 1 => _ = manager.truncate_to(log, near).unwrap(),
+        0 | 1 => _ = manager.truncate_as_replica(log, near).unwrap(),
         2 => manager.truncate_fully(log, near, None).unwrap(),
         3 | 4 => _ = manager.delete_records(log, near.min(Offset(end))).unwrap(),
         5 => {
@@ -75,7 +75,9 @@ fn a_move_ends_although_the_log_changes_at_every_step() {
             manager.delete_records(log, log.end_offset() + -2).unwrap();
         },
         |manager, log| {
-            manager.truncate_to(log, log.end_offset() + -1).unwrap();
+            manager
+                .truncate_as_replica(log, log.end_offset() + -1)
+                .unwrap();
             append_in_epoch(log, &engine::five(NOW), 9);
         },
         |manager, log| {
@@ -126,7 +128,7 @@ fn records_that_another_thread_removes_during_a_step_do_not_fail_the_move() {
                 let (start, end) = (log.start_offset().0, log.end_offset().0);
                 let offset = Offset(random.between(start, end + 1));
                 if random.once_in(2) {
-                    manager.truncate_to(&log, offset).unwrap();
+                    manager.truncate_as_replica(&log, offset).unwrap();
                 } else {
                     manager.delete_records(&log, offset).unwrap();
                 }

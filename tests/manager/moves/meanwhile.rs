@@ -23,7 +23,7 @@ fn what_happens_to_the_log_meanwhile_happens_to_the_copy() {
     let cases: [(&str, Meanwhile); 6] = [
         ("appends", |_, log| fill(log, 7)),
         ("a cut, then other records", |m, log| {
-            m.truncate_to(log, Offset(11)).unwrap();
+            m.truncate_as_replica(log, Offset(11)).unwrap();
             for i in 0..9 {
                 let record = rec(NOW, "other", &i.to_string());
                 log.append(&mut builder(&[record]), &AppendOptions::default())

@@ -50,7 +50,7 @@ fn a_truncation_reaches_the_future_log() {
             engine::append(&log, &engine::five(NOW));
             fill(&log, 1);
             let truncate = || match target {
-                Some(target) => _ = manager.truncate_to(&log, Offset(target)).unwrap(),
+                Some(target) => _ = manager.truncate_as_replica(&log, Offset(target)).unwrap(),
                 None => manager.truncate_fully(&log, Offset(20), None).unwrap(),
             };
             if is_during_move {
@@ -134,7 +134,7 @@ fn startup_gives_a_future_log_the_truncation_that_it_missed() {
         for appended in [0, 12] {
             let two = changed_while_offline(|manager, log| {
                 match target {
-                    Some(target) => _ = manager.truncate_to(log, Offset(target)).unwrap(),
+                    Some(target) => _ = manager.truncate_as_replica(log, Offset(target)).unwrap(),
                     None => manager.truncate_fully(log, Offset(20), None).unwrap(),
                 }
                 for _ in 0..appended {
@@ -173,7 +173,7 @@ fn startup_gives_a_future_log_the_truncation_that_its_killed_move_missed() {
     let killed = std::cell::OnceCell::new();
     copy(&manager, &log, || {
         for target in [4, 6] {
-            manager.truncate_to(&log, Offset(target)).unwrap();
+            manager.truncate_as_replica(&log, Offset(target)).unwrap();
             fill(&log, 4);
         }
         killed.get_or_init(|| Two::on(two.disk.after_kill()));

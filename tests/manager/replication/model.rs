@@ -48,7 +48,7 @@ impl Pair {
         let bytes = batch(&records, &at(base, self.epoch));
         let options = as_origin(origin, self.random.once_in(2).then_some(self.epoch));
         let incomplete = log.append_batches(&bytes[..bytes.len() - 1], &options);
-        assert_eq!(incomplete.unwrap().first_offset, Offset::NONE);
+        assert_eq!(incomplete.unwrap_err().kind(), ErrorKind::CorruptMessage);
         log.append_batches(&bytes, &options).unwrap();
         self.leader.appended(Batch {
             offsets: first..first + count,

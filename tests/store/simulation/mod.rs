@@ -178,7 +178,7 @@ impl Run {
         );
         let log = manager.log(&TopicPartition::new("q", number)).unwrap();
         manager
-            .truncate_to(
+            .truncate_as_replica(
                 &log,
                 (log.end_offset() + -self.random.between(1, 9)).max(log.start_offset()),
             )

@@ -335,7 +335,7 @@ impl Change {
             Self::TruncateTo(x) => {
                 let target = cut_target(*x, model);
                 let after = after_cut(log, model, target);
-                let was_cut = manager.truncate_to(log, Offset(target))?;
+                let was_cut = manager.truncate_as_replica(log, Offset(target))?;
                 if was_cut != (target < model.end) {
                     return Err(wrong(format!("cut at {target}: {was_cut}")));
                 }

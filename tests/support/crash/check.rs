@@ -178,6 +178,7 @@ fn check_records(
             Isolation::LogEnd => Model::records(model, start, i64::MAX),
             Isolation::HighWatermark => Model::records(model, start, high_watermark),
             Isolation::TxnCommitted => Model::committed(model, start, stable),
+            Isolation::Decided => unreachable!("it is not in the list"),
         };
         let found = read_as(isolation, log, Offset(start), read_bytes, per_call)
             .map_err(|e| format!("it cannot be read to {isolation:?}: {e:?}"))?;

@@ -223,7 +223,7 @@ pub(crate) fn read_as(
         CursorOptions {
             read_bytes,
             isolation,
-            ..CursorOptions::default()
+            ..CursorOptions::stored()
         },
     );
     let mut all = Vec::new();

@@ -41,8 +41,12 @@ func run(ctx context.Context, dir string) (err error) {
 		return err
 	}
 
-	// Retention stops at the first unexpired segment, so discard the records of earlier runs. -1 means all.
-	if _, err := log.DeleteRecords(-1); err != nil {
+	// Retention stops at the first unexpired segment, so discard the records of earlier runs.
+	end, err := log.EndOffset()
+	if err != nil {
+		return err
+	}
+	if _, err := log.DeleteRecords(end); err != nil {
 		return err
 	}
 

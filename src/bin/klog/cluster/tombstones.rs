@@ -30,7 +30,7 @@ pub(crate) fn is_at_risk(log: &Log, complete_at: TimestampMs) -> bool {
 pub(crate) fn warn_of_local_gap(log: &Arc<Log>, passed: Range<Offset>) -> bool {
     let options = CursorOptions {
         control_records: ControlRecords::Show,
-        ..CursorOptions::default()
+        ..CursorOptions::stored()
     };
     let (mut cursor, mut next) = (log.cursor(passed.start, options), passed.start);
     while next < passed.end {

@@ -119,7 +119,7 @@ fn target_of(log: &Arc<Log>, before: Place) -> Result<Offset> {
         // The lookup may have found a transaction marker, which has the broker's clock.
         let options = CursorOptions {
             batch_bytes_max: memory::BATCH_BYTES,
-            ..CursorOptions::default()
+            ..CursorOptions::stored()
         };
         let (mut next, window) = (target, target..end);
         target = end;

@@ -31,7 +31,7 @@ Examples:
 pub(crate) struct TruncateArgs {
     #[command(flatten)]
     log: TopicArgs,
-    /// Delete the records from this offset on. The whole batch that holds it is deleted.
+    /// Delete the records from this offset on. Except in a replica, it must be the start of a batch.
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     at: i64,
     /// Truncate even if other brokers hold replicas, or if a transaction loses its marker.

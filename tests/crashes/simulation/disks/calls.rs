@@ -215,7 +215,7 @@ impl World {
 
     fn truncate(&mut self, index: usize, log: &Arc<Log>, offset: i64) -> Checked {
         let must_work = self.must_work(index, log);
-        let truncated = self.manager.truncate_to(log, Offset(offset));
+        let truncated = self.manager.truncate_as_replica(log, Offset(offset));
         let is_done = self.record(
             &format!("truncate {} to {offset}", name(index)),
             must_work,

@@ -132,7 +132,7 @@ fn lasting(kind: Option<OpKind>, path: &str, errno: i32, skip: usize) -> Fault {
 }
 
 fn read_all(log: &Arc<Log>) -> klog::Result<Records> {
-    let mut cursor = log.cursor(Offset::ZERO, CursorOptions::default());
+    let mut cursor = log.cursor(Offset::ZERO, CursorOptions::stored());
     let mut values = Vec::new();
     while let Some(record) = cursor.next_records(1)?.get(0) {
         values.push(u32::from_be_bytes(

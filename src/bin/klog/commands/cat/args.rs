@@ -57,10 +57,12 @@ pub(crate) struct CatArgs {
     /// Print only records with this header; if repeated, all headers must match.
     #[arg(long = "header", value_name = "NAME[=VALUE]")]
     pub(super) headers: Vec<String>,
-    /// Skip aborted transactions and stop at the last stable offset (read_committed). Raw batches are not filtered: a
-    /// consumer drops the aborted ones itself.
+    /// End at the last stable offset (read_committed). By default an open transaction is an error, except with --follow.
     #[arg(long)]
     pub(super) committed: bool,
+    /// Also print the records of open and aborted transactions. Raw batches always include them.
+    #[arg(long, conflicts_with = "committed")]
+    pub(super) uncommitted: bool,
     /// Wait for new records at the end of the log, until interrupted or until --to is reached.
     #[arg(long, short = 'f')]
     pub(super) follow: bool,
@@ -88,8 +90,10 @@ impl CatArgs {
     pub(super) fn isolation(&self) -> Isolation {
         if self.committed {
             Isolation::TxnCommitted
-        } else {
+        } else if self.uncommitted {
             Isolation::LogEnd
+        } else {
+            Isolation::Decided
         }
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use klog::error::{Error, ErrorKind, Result};
 use klog::format::batches::Batches;
 use klog::format::record::Record;
-use klog::log::{Cursor, FirstBatch, Log, ReadOptions};
+use klog::log::{Cursor, FirstBatch, Isolation, Log, ReadOptions};
 use klog::types::Offset;
 use klog::unstable::{check_can_commit, expired_times, is_dead_letter_queue};
 use klog::{Manager, WriteDurability};
@@ -114,13 +114,14 @@ fn cat(args: &CatArgs) -> Exit {
         left: args.count.unwrap_or(u64::MAX),
         filter,
         pause,
+        exit: ExitCode::SUCCESS,
     };
     match &format {
         Format::Raw => printer.print_raw(args, &mut readers[0], &mut followed)?,
         format => printer.print_records(args, readers, format, &mut followed, prefix)?,
     }
     printer.flush()?;
-    Ok(ExitCode::SUCCESS)
+    Ok(printer.exit)
 }
 
 /// The range of one partition that is printed.
@@ -250,6 +251,16 @@ struct Printer<W: Write> {
     left: u64,
     filter: Filter,
     pause: Option<PauseCheck>,
+    exit: ExitCode,
+}
+
+/// How far a partition is printed.
+enum Printed {
+    /// `--to` or `--count` is reached.
+    All,
+    UpToEnd,
+    /// The error names the open transaction.
+    UpToTransaction(Error),
 }
 
 impl<W: Write> Printer<W> {
@@ -283,9 +294,21 @@ impl<W: Write> Printer<W> {
         let mut is_waiting = args.follow;
         loop {
             for mut reader in std::mem::take(&mut readers) {
-                if !self.print_available(args, &mut reader, format)? && is_waiting {
-                    memory::lift();
-                    readers.push(reader);
+                match self.print_available(args, &mut reader, format)? {
+                    Printed::UpToEnd | Printed::UpToTransaction(_) if is_waiting => {
+                        memory::lift();
+                        readers.push(reader);
+                    }
+                    Printed::All | Printed::UpToEnd => {}
+                    // The other partitions are still printed.
+                    Printed::UpToTransaction(error) => {
+                        self.flush()?;
+                        eprintln!(
+                            "klog: {} (--follow, --committed or --uncommitted)",
+                            error.message()
+                        );
+                        self.exit = ExitCode::FAILURE;
+                    }
                 }
             }
             if readers.is_empty() || self.left == 0 {
@@ -304,13 +327,13 @@ impl<W: Write> Printer<W> {
         }
     }
 
-    /// Prints up to the end of the log. Returns whether `--to` or `--count` was reached.
+    /// Prints what can be read now.
     fn print_available(
         &mut self,
         args: &CatArgs,
         reader: &mut Reader,
         format: &Format,
-    ) -> Result<bool> {
+    ) -> Result<Printed> {
         let log = Arc::clone(reader.cursor.log());
         loop {
             let place = reader.cursor.position();
@@ -318,7 +341,9 @@ impl<W: Write> Printer<W> {
             if self.left == 0
                 || (place >= reader.range.upto && reader.range.from <= log.end_offset())
             {
-                return self.commit(&mut reader.group, place, true).map(|()| true);
+                return self
+                    .commit(&mut reader.group, place, true)
+                    .map(|()| Printed::All);
             }
             self.commit(&mut reader.group, place, false)?;
             self.pause
@@ -329,9 +354,17 @@ impl<W: Write> Printer<W> {
                     let end = reader.cursor.position();
                     return self
                         .commit(&mut reader.group, end, !args.follow)
-                        .map(|()| false);
+                        .map(|()| Printed::UpToEnd);
                 }
                 Ok(records) => records,
+                Err(e) if e.kind() == ErrorKind::WouldBlock => {
+                    let end = reader.cursor.position();
+                    if end >= reader.range.upto {
+                        continue;
+                    }
+                    self.commit(&mut reader.group, end, !args.follow)?;
+                    return Ok(Printed::UpToTransaction(e));
+                }
                 Err(e) if reader.group.is_some() && is_missed_tombstone(&e, &log, place) => {
                     // A commit after the removal keeps the next run from failing too.
                     return self.commit(&mut reader.group, place, true).and(Err(e));
@@ -347,7 +380,7 @@ impl<W: Write> Printer<W> {
                 if record.offset >= reader.range.upto || self.left == 0 {
                     return self
                         .commit(&mut reader.group, record.offset, true)
-                        .map(|()| true);
+                        .map(|()| Printed::All);
                 }
                 let is_wanted = reader.range.has_time(record.timestamp)
                     && !expired.contains(&record.timestamp.0)
@@ -378,7 +411,11 @@ impl<W: Write> Printer<W> {
         let options = ReadOptions {
             max_bytes: RAW_BYTES,
             first_batch: FirstBatch::Always,
-            isolation: args.isolation(),
+            isolation: if args.committed {
+                Isolation::TxnCommitted
+            } else {
+                Isolation::LogEnd
+            },
             ..ReadOptions::default()
         };
         let mut is_at_end = false;

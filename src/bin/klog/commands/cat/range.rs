@@ -88,10 +88,7 @@ impl Range {
         count: u64,
         wanted: impl Fn(&Record<'_>) -> bool,
     ) -> Result<()> {
-        let readable = match options.isolation {
-            Isolation::TxnCommitted => log.last_stable_offset(),
-            _ => log.end_offset(),
-        };
+        let readable = log.readable_end(options.isolation);
         let mut cursor = log.cursor(self.from, options);
         let offsets = self.from..self.upto.min(readable);
         let is_wanted = |record: &Record<'_>| self.has_time(record.timestamp) && wanted(record);

@@ -130,7 +130,7 @@ pub(super) fn store(manager: &Manager, steps: &[Step], route: Route) -> Result<(
             &step.log,
             &step.group,
             OffsetReset::Earliest,
-            CursorOptions::default(),
+            CursorOptions::stored(),
         )?;
     }
     for (index, step) in steps.iter().enumerate() {

@@ -37,7 +37,7 @@ impl<'a> LocalGroup<'a> {
                         log,
                         self.name,
                         OffsetReset::Earliest,
-                        CursorOptions::default(),
+                        CursorOptions::stored(),
                     )?
                     .position();
                 manager.commit_offset(log, self.name, start, WriteDurability::PageCache)?;

@@ -247,7 +247,7 @@ impl Stream {
             return;
         };
         let age = || {
-            let mut cursor = self.log.cursor(from, CursorOptions::default());
+            let mut cursor = self.log.cursor(from, CursorOptions::stored());
             let began = cursor.next_records(1).ok()?.get(0)?.timestamp;
             u64::try_from(SystemClock.now().0.saturating_sub(began.0))
                 .ok()

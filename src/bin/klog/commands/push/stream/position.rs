@@ -391,7 +391,7 @@ impl Stream {
     fn replaced(&self, sent: Fingerprint, epoch: Option<i32>) -> Result<Option<String>> {
         let options = CursorOptions {
             control_records: ControlRecords::Show,
-            ..CursorOptions::default()
+            ..CursorOptions::stored()
         };
         let found = match self.log.cursor(sent.offset, options).next_records(1) {
             Err(e) if e.is_log_truncation() => return self.replaced(sent, epoch),

@@ -64,7 +64,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
             Library.calls().cursorClose(cursor);
             cursorWaits.remove(currentWait);
         });
-        endKind = options.end();
+        endKind = options.cursorEnd();
         minBytes = options.minBytes();
         try {
             position = resolve(offset);
@@ -99,9 +99,15 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
      * The next record, in this cursor's memory: valid until the next call.
      *
      * @return always the same view; null at the end of the log as it is now
+     * @throws KlogException with {@link Status#WOULD_BLOCK} while an open transaction stops {@link Isolation#DECIDED}
      */
     public RecordView next() {
-        if (!isBuffered() && !fetch()) {
+        return nextAvailable(false);
+    }
+
+    /** To a caller that {@code willWait}, an open transaction is the end of the log. */
+    private RecordView nextAvailable(boolean willWait) {
+        if (!isBuffered() && !fetch(willWait)) {
             return null;
         }
         at = view.moveTo(at);
@@ -115,14 +121,14 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     }
 
     /** Makes the next record available at {@link #at}, without consuming it. Returns false at the log end. */
-    private boolean fetch() {
+    private boolean fetch(boolean willWait) {
         if (handle.isClosed()) {
             throw Failure.of(Status.CLOSED.code());
         }
         if (at < end) {
             checkTruncation();
         }
-        return at < end || fill();
+        return at < end || fill(willWait);
     }
 
     /**
@@ -140,7 +146,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
             awaitMinBytes(deadline);
             return nextBefore(deadline);
         }
-        RecordView ready = next();
+        RecordView ready = nextAvailable(true);
         return ready != null ? ready : nextBefore(Deadline.in(wait));
     }
 
@@ -157,12 +163,12 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     }
 
     private RecordView nextBefore(Deadline deadline) throws InterruptedException {
-        RecordView ready = next();
+        RecordView ready = nextAvailable(true);
         while (ready == null) {
             if (!await(new Wait(log, endKind, position, 0, deadline))) {
                 return null;
             }
-            ready = next();
+            ready = nextAvailable(true);
         }
         return ready;
     }
@@ -188,7 +194,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     }
 
     /** Takes the next entries from the library; false at the log end. */
-    private boolean fill() {
+    private boolean fill(boolean willWait) {
         enter();
         Frame frame = Frame.take();
         try {
@@ -214,7 +220,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
                 if (status == Status.BUFFER_TOO_SMALL.code()) {
                     lend(new RecordBuffer(
                             DirectBuffer.grown(memory.capacity(), frame.outLong(Layout.READ_RESULT_BYTES_NEEDED))));
-                } else if (status == 0 || status == Status.END.code()) {
+                } else if (status == 0 || status == Status.END.code() || willWait && status == Status.WOULD_BLOCK.code()) {
                     position = Math.max(position, frame.outLong(Layout.READ_RESULT_NEXT_OFFSET));
                     if (status != 0) {
                         return false;
@@ -373,7 +379,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         return new Iterator<T>() {
             @Override
             public boolean hasNext() {
-                return isBuffered() || fetch();
+                return isBuffered() || fetch(false);
             }
 
             @Override

@@ -80,8 +80,8 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Appends encoded batches: one from a client, or any number as a follower. As in Kafka, an incomplete batch at the
-     * end is ignored. Without a complete one, the call succeeds with offsets of -1.
+     * Appends encoded batches: one from a client, or any number as a follower. An incomplete batch at the end fails the
+     * call, except that a follower ignores it. If there is nothing to append, the call succeeds with offsets of -1.
      *
      * @param batches the buffer whose remaining bytes are appended; it is not modified
      * @param options the options; null for the defaults
@@ -106,7 +106,7 @@ public final class KlogLog implements AutoCloseable {
      * Appends one record.
      *
      * @param timestamp in ms since 1970, {@link RecordBatchBuilder#TIMESTAMP_NOW} or {@link RecordBatchBuilder#TIMESTAMP_NONE}.
-     *     0 means 1970, not now.
+     *     0 also means now.
      * @param key may be null
      * @param value null is a tombstone
      * @return its offset
@@ -563,9 +563,7 @@ public final class KlogLog implements AutoCloseable {
     /**
      * Durably truncates the log.
      *
-     * <p>It removes the whole batch that contains the offset, including the records before the offset;
-     * {@link #truncateExactly} refuses to. As in Kafka, a restart forgets a log end offset inside the removed batch:
-     * the log then ends after its last remaining batch.
+     * <p>An offset inside a batch is refused, as by {@link #truncateExactly}. Only a replica loses that whole batch.
      *
      * @param offset the next offset to assign
      * @return whether anything was removed
@@ -620,10 +618,10 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Durably advances the log start offset. Retention frees the space later. -1 deletes all records, so do not use it as
-     * the fallback for an empty {@link KlogGroup#committed()}.
+     * Durably advances the log start offset. Retention frees the space later. To delete all records, pass
+     * {@link #endOffset()}.
      *
-     * @param beforeOffset delete the records below this offset; -1 for the high watermark
+     * @param beforeOffset delete the records below this offset, which must not be negative
      * @return the new log start offset
      */
     public long deleteRecords(long beforeOffset) {

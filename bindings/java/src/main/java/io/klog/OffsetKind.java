@@ -9,7 +9,9 @@ public enum OffsetKind {
     /** The last stable offset. */
     LAST_STABLE(2),
     /** The recovery point. Records below it survive power loss. */
-    DURABLE(3);
+    DURABLE(3),
+    /** The offset at which a cursor with {@link Isolation#DECIDED} stops. */
+    DECIDED(5);
 
     private final int code;
 
@@ -22,7 +24,7 @@ public enum OffsetKind {
         return code;
     }
 
-    /** The end that a read of this isolation comes to. */
+    /** The end at which a read of encoded batches with this isolation stops. */
     static OffsetKind of(Isolation isolation) {
         switch (isolation) {
             case READ_UNCOMMITTED:

@@ -8,7 +8,7 @@ public final class ReadOptions {
     static final ReadOptions DEFAULT = new ReadOptions();
 
     private int flags;
-    private Isolation isolation = Isolation.LOG_END;
+    private Isolation isolation = Isolation.DECIDED;
     private long maxBytes;
     private int maxRecords;
     private long minBytes;
@@ -26,7 +26,7 @@ public final class ReadOptions {
     /**
      * Sets the isolation level.
      *
-     * @param isolation the log end unless set
+     * @param isolation {@link Isolation#DECIDED} unless set
      * @return this
      */
     public ReadOptions isolation(Isolation isolation) {
@@ -128,9 +128,14 @@ public final class ReadOptions {
         return flag(Layout.READ_UNCHECKED, on);
     }
 
-    /** Which end of the log such a read comes to. */
+    /** The end of the log at which a read of encoded batches stops. */
     OffsetKind end() {
         return OffsetKind.of(isolation);
+    }
+
+    /** The end of the log at which a cursor stops. */
+    OffsetKind cursorEnd() {
+        return isolation == Isolation.DECIDED ? OffsetKind.DECIDED : end();
     }
 
     long minBytes() {

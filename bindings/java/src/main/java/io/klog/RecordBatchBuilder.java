@@ -76,7 +76,7 @@ public final class RecordBatchBuilder {
      * Adds a record.
      *
      * @param timestamp in ms since 1970, {@link #TIMESTAMP_NOW} or {@link #TIMESTAMP_NONE}.
-     *     0 means 1970, not now.
+     *     0 also means now.
      * @param key may be null
      * @param value null is a tombstone
      * @return this
@@ -89,7 +89,7 @@ public final class RecordBatchBuilder {
      * Adds a record with headers.
      *
      * @param timestamp in ms since 1970, {@link #TIMESTAMP_NOW} or {@link #TIMESTAMP_NONE}.
-     *     0 means 1970, not now.
+     *     0 also means now.
      * @param key may be null
      * @param value null is a tombstone
      * @param headers in order
@@ -129,7 +129,7 @@ public final class RecordBatchBuilder {
      * Adds a record without headers: the remaining bytes of key and value, whose positions stay.
      *
      * @param timestamp in ms since 1970, {@link #TIMESTAMP_NOW} or {@link #TIMESTAMP_NONE}.
-     *     0 means 1970, not now.
+     *     0 also means now.
      * @param key may be null
      * @param value null is a tombstone
      * @return this

@@ -77,8 +77,8 @@ class CoverageTest {
                 .filter(s -> s != Status.OK && s != Status.UNKNOWN).map(Enum::name).collect(Collectors.toCollection(TreeSet::new)));
         assertEquals(found(header, "#define KLOG_EVENT_([A-Z_]+) ").size(), EventType.values().length);
         // KLOG_WAIT_SPACE is no offset; awaitSpace uses it.
-        assertEquals(found(header, "#define KLOG_WAIT_([A-Z_]+) "),
-                Stream.concat(Stream.of(OffsetKind.values()).map(Enum::name), Stream.of("SPACE")).toList());
+        assertEquals(found(header, "#define KLOG_WAIT_([A-Z_]+) ").stream().filter(name -> !name.equals("SPACE")).toList(),
+                Stream.of(OffsetKind.values()).map(Enum::name).toList());
     }
 
     @Test

@@ -36,7 +36,8 @@ class FixtureTest {
             for (LogListing listing : manager.logs()) {
                 List<String> given = new ArrayList<>();
                 try (KlogLog log = manager.log(listing.topicPartition());
-                        Cursor cursor = log.cursor(log.info().logStartOffset(), new ReadOptions().controlRecords(true))) {
+                        Cursor cursor = log.cursor(log.info().logStartOffset(),
+                                new ReadOptions().isolation(Isolation.LOG_END).controlRecords(true))) {
                     cursor.forEach(r -> given.add(r.isControl() ? control(r) : record(r)));
                 }
                 assertEquals(expected.get(listing.topicPartition().toString()), given, listing.toString());

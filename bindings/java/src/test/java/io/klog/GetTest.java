@@ -32,6 +32,11 @@ class GetTest {
 
     private static Optional<RecordCopy> fromCursor(KlogLog log, long offset, Isolation isolation) {
         try (Cursor cursor = log.cursor(offset, new ReadOptions().isolation(isolation).maxRecords(1))) {
+            if (offset == Cursor.FROM_LAST && isolation == Isolation.DECIDED) {
+                // The last record is unknown while a transaction is open.
+                cursor.forEach(record -> { });
+                cursor.seek(offset);
+            }
             long wanted = cursor.position();
             return Optional.ofNullable(cursor.next()).filter(record -> record.offset() == wanted).map(RecordView::copy);
         }

@@ -69,7 +69,7 @@ class SegmentsTest {
         Path logs = dir.resolve("d".repeat(200));
         try (KlogManager manager = KlogManager.open(logs); KlogLog log = manager.logOrCreate("t", 0)) {
             for (int n = 0; n < count; n++) {
-                log.append(n, null, new byte[1]);
+                log.append(n + 1, null, new byte[1]);
                 log.roll();
             }
             // A pooled frame keeps the buffer of an earlier call. While this one is taken, the call gets a new frame.
@@ -79,7 +79,7 @@ class SegmentsTest {
 
             assertEquals(count + 1, segments.size());
             for (int n = 0; n < count; n++) {
-                assertEquals(n + ".." + (n + 1) + " at " + n, describe(segments.get(n)));
+                assertEquals(n + ".." + (n + 1) + " at " + (n + 1), describe(segments.get(n)));
                 assertEquals(file(logs, n), segments.get(n).path());
                 assertFalse(segments.get(n).isActive());
             }

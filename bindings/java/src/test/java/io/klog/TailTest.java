@@ -48,7 +48,8 @@ class TailTest {
             log.append(two);
             log.append(two, new AppendOptions().producer(7, 0, 0).transactional());
             log.endTransaction(7, 0, false, 0);
-            try (Cursor all = log.cursor(0); Cursor committed = log.cursor(0, new ReadOptions().isolation(Isolation.READ_COMMITTED))) {
+            try (Cursor all = log.cursor(0, new ReadOptions().isolation(Isolation.LOG_END));
+                    Cursor committed = log.cursor(0, new ReadOptions().isolation(Isolation.READ_COMMITTED))) {
                 assertEquals(List.of(3L), tail(all, 1));
                 assertEquals(List.of(1L), tail(committed, 1));
             }
