@@ -664,6 +664,10 @@ impl Manager {
 
     /// Lists the positions of one group or of all, sorted by group and partition.
     pub fn group_offsets(&self, group: Option<&str>) -> Result<Vec<GroupOffset>> {
+        for log in self.logs() {
+            // A log that is gone has no lag.
+            let _ = log.refresh_at_end();
+        }
         self.groups.list(group)
     }
 
