@@ -2,6 +2,7 @@
 
 pub(super) mod args;
 mod group;
+mod pipe;
 mod range;
 
 use std::io::Write;
@@ -268,10 +269,11 @@ impl<W: Write> Printer<W> {
         self.out.flush().map_err(|e| output_error(&e))
     }
 
-    /// Commits for `--group`, once the records before `next` are written. The last commit of a partition is synced.
+    /// Commits for `--group`, once the records before `next` are written, and taken from a pipe. The last commit of a partition is synced.
     fn commit(&mut self, group: &mut Option<Position>, next: Offset, is_last: bool) -> Result<()> {
         let Some(group) = group else { return Ok(()) };
         self.flush()?;
+        pipe::wait_until_taken().map_err(|e| output_error(&e))?;
         group.commit(
             next,
             if is_last {
