@@ -7,9 +7,25 @@ import (
 	"log/slog"
 	"strconv"
 	"strings"
+	"unicode"
 )
 
-func logStoreWarning(dir, text string) { slog.Warn("klog: "+text, storeAttrs(dir, warningAttrs(text))) }
+func logStoreWarning(dir, text string) {
+	slog.Warn("klog: "+withoutControls(text), storeAttrs(dir, warningAttrs(text)))
+}
+
+// withoutControls escapes the control characters in a message, which slog's default handler prints as they are.
+func withoutControls(text string) string {
+	var plain strings.Builder
+	for _, r := range text {
+		if unicode.IsControl(r) {
+			fmt.Fprintf(&plain, "\\u%04x", r)
+		} else {
+			plain.WriteRune(r)
+		}
+	}
+	return plain.String()
+}
 
 // storeAttrs returns the attributes of a message of the store in dir. Like those of a manager, they form the group "klog".
 func storeAttrs(dir string, more []any) slog.Attr {

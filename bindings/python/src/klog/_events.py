@@ -22,7 +22,7 @@ from ._errors import Error, TimedOutError, WouldBlock, check
 from ._gevent import start_daemon
 from ._native import ffi, lib
 from ._wakeup import Wakeup
-from ._warnings import Warnings, logger
+from ._warnings import Warnings, log_warning
 
 T = TypeVar("T")
 
@@ -97,7 +97,7 @@ class Events:
         pending = list(self.warnings.take_pending())
         self._dispatch(pending.append)
         for message in pending:
-            logger.warning("%s", message)
+            log_warning(message)
 
     def _dispatch(self, warn: Callable[[str], None]) -> None:
         with suppress(TimedOutError):

@@ -12,7 +12,7 @@ from ._gevent import is_gevent_timeout
 from ._native import lib
 from ._records import StoredRecord
 from ._running import RunningJob
-from ._warnings import logger
+from ._warnings import log_warning
 
 _Job = TypeVar("_Job", bound=StoredRecord)
 
@@ -89,7 +89,7 @@ def _retry_with_traceback(job: StoredRecord, failure: BaseException) -> None:
         message = f"the handler of the job at {_place(job)} failed after its attempt had ended: {reason}"
         raise
     finally:
-        logger.warning("%s", message, exc_info=failure)
+        log_warning(message, failure)
 
 
 class Outcome:

@@ -12,7 +12,14 @@ from ._wakeup import Wakeup
 # Further warnings are dropped while this many wait for the logger.
 _PENDING_MAX = 1000
 
+_CONTROL_ESCAPES = {code: f"\\u{code:04x}" for code in (*range(0x20), *range(0x7F, 0xA0))}
+
 logger = logging.getLogger("klog")
+
+
+def log_warning(message: str, failure: BaseException | None = None) -> None:
+    """Escapes control characters, so that a job's text can neither steer a terminal nor add a line to a log."""
+    logger.warning("%s", message.translate(_CONTROL_ESCAPES), exc_info=failure)
 
 
 class Claim:
@@ -55,7 +62,7 @@ class Warnings:
             is_last = self._is_stopped
             for message in self.take_pending():
                 try:
-                    logger.warning("%s", message)
+                    log_warning(message)
                 except Exception:
                     traceback.print_exc()
             if is_last:

@@ -34,7 +34,21 @@ final class Loggers {
         };
     }
 
-    private static void logByDefault(Level level, String message, Throwable thrown) {
+    /** Escapes the control characters in a message, so that a job's text can neither steer a terminal nor add a line to a log. */
+    static String withoutControls(String text) {
+        StringBuilder plain = new StringBuilder();
+        for (char c : text.toCharArray()) {
+            if (Character.isISOControl(c)) {
+                plain.append(String.format("\\u%04x", (int) c));
+            } else {
+                plain.append(c);
+            }
+        }
+        return plain.toString();
+    }
+
+    private static void logByDefault(Level level, String text, Throwable thrown) {
+        String message = withoutControls(text);
         LOGGER.logp(level, null, null, message, thrown);
         // Checked afterwards, so that a race with the shutdown can repeat a message but not lose it.
         if (isShutDown() && level.intValue() >= published.intValue()) {

@@ -42,6 +42,11 @@ class OrdinaryCallsTest {
     }
 
     @Test
+    void aWarningHasNoControlCharacters() {
+        assertEquals("a\\u001b[2J\\u000ab", Loggers.withoutControls("a\033[2J\nb"));
+    }
+
+    @Test
     void theTimestampZeroMeansNowAndANegativeOffsetDeletesNothing(@TempDir Path dir) {
         try (KlogManager manager = KlogManager.open(dir)) {
             KlogLog log = manager.logOrCreate("t", 0);
