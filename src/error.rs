@@ -627,6 +627,14 @@ impl Error {
         self.0.os_errno == Some(libc::ENOENT)
     }
 
+    /// Whether a change of a file's mode or time has failed as it does on a volume with a fixed owner, such as SMB or exFAT.
+    pub(crate) fn is_refused_by_volume(&self) -> bool {
+        matches!(
+            self.os_errno(),
+            Some(libc::EPERM | libc::ENOTSUP | libc::ENOSYS)
+        )
+    }
+
     /// Whether another process took away what was being read, a file or bytes of one: who looks again may find all in order.
     #[must_use]
     pub fn is_changed_meanwhile(&self) -> bool {

@@ -7,10 +7,13 @@
 pub use crate::backup::archive::{Capture, EntryHeader, EntrySink, Receiver, Restore, Summary};
 pub use crate::backup::continuity::{Extent, Shortfall, shortfall};
 pub use crate::backup::local::check_is_local;
+pub use crate::cleaner::saved_copies::may_hold_key;
 pub use crate::format::manifest::LostSegment;
 pub use crate::format::store_file::{DeletedTopics, Identity, StoreFile};
 pub use crate::io::host::free_inodes;
+pub use crate::io::modes::inherit as inherit_mode;
 pub use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
+pub use crate::log::shell_word;
 pub use crate::manager::{check_mounted, lost_logs};
 pub use crate::service::tail::start_of_tail;
 pub use crate::sorted::{OrderBy, SortedMap, SortedSet};

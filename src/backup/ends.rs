@@ -10,8 +10,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use super::has_positions;
 use super::instant::{Owner, overtaken};
-use super::is_offsets;
 use crate::error::Result;
 use crate::format::journal::{self, Content, ENTRIES_AT, FILE_BYTES_MAX, Part};
 use crate::io::{FileSystem, OpenMode, read_parsed};
@@ -34,7 +34,7 @@ pub(crate) fn refresh_to_one_instant(
     let path = dir.join(journal::FILE);
     let owner = Owner::of(fs, dir)?;
     let mut logs = manager.logs();
-    logs.order_by_key(|log| !is_offsets(log.partition()));
+    logs.order_by_key(|log| !has_positions(log.partition()));
     let refresh_all = || {
         let refresh = |log: &Arc<Log>| {
             manager.refresh_log(log)?;

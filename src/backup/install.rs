@@ -25,8 +25,8 @@ use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::writer_history::{self, WriterHistory};
 use crate::format::{epoch_checkpoint, log_properties, manifest, partition_metadata, roll_marker};
 use crate::io::{
-    EntryKind, FileSystem, OpenMode, append_range, exists, has_same_bytes, read_parsed,
-    remove_file_if_exists, replace_file,
+    FileSystem, OpenMode, append_range, exists, has_same_bytes, read_parsed, remove_file_if_exists,
+    replace_file,
 };
 use crate::log::{
     LogInfo, PropertiesFile, Shutdown, group_files, manifest_file, remove_snapshots, settle_swaps,
@@ -165,12 +165,7 @@ impl Target {
         }
         create_marker(fs, dir)?;
         let entries = fs.list(dir)?;
-        for entry in entries.iter().filter(|entry| entry.kind == EntryKind::File) {
-            staged.audience.restrict(fs, &dir.join(&entry.name))?;
-        }
-        for path in group_files::store_all(fs, dir, &entries, &staged.commits)? {
-            staged.audience.restrict(fs, &path)?;
-        }
+        group_files::store_all(fs, dir, &entries, &staged.commits)?;
         fs.sync_dir(dir)?;
         Ok(info)
     }

@@ -13,7 +13,7 @@
 use std::path::{Path, PathBuf};
 
 use super::sources::Sources;
-use super::{is_offsets, warning};
+use super::{has_positions, warning};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::journal::{self, Content, FILE_BYTES_MAX, Part};
 use crate::format::names::SegmentFileKind;
@@ -135,7 +135,7 @@ impl Tail<'_> {
                 match bounds.get_mut(partition) {
                     Some(bound) if !bound.is_in(self.dir) => return Err(overtaken()),
                     // Its end was read after the entry was stored, and a truncation may have lowered it since.
-                    Some(_) if at < self.excluded && !is_offsets(partition) => {}
+                    Some(_) if at < self.excluded && !has_positions(partition) => {}
                     // A truncation first makes the entries of its log obsolete.
                     Some(_) if at < self.first => return Err(overtaken()),
                     Some(bound) if at < self.excluded => {
@@ -199,7 +199,7 @@ impl Sources<'_> {
                 }
             }
         }
-        self.listings.retain(|log, _| !is_offsets(log));
+        self.listings.retain(|log, _| !has_positions(log));
         Ok(())
     }
 
@@ -324,13 +324,13 @@ fn attempt(
             .try_for_each(|tail| tail.read(fs, has_chosen))?;
         for partition in list()?
             .into_iter()
-            .filter(|log| has_chosen || is_offsets(log))
+            .filter(|log| has_chosen || has_positions(log))
         {
             let holder = holders(fs, &dirs, &partition)?.first().copied();
             let Some(holder) = holder.filter(|_| !bounds.contains_key(&partition)) else {
                 continue;
             };
-            if has_chosen && is_offsets(&partition) {
+            if has_chosen && has_positions(&partition) {
                 return Err(overtaken());
             }
             let bound = Bound::read(fs, &dirs[holder].join(partition.to_string()))?;
@@ -343,7 +343,7 @@ fn attempt(
         tails.order_by_key(|tail| {
             !bounds
                 .iter()
-                .any(|(log, bound)| is_offsets(log) && bound.is_in(tail.dir))
+                .any(|(log, bound)| has_positions(log) && bound.is_in(tail.dir))
         });
     }
     for tail in &mut tails {

@@ -11,7 +11,7 @@ use crate::format::names::{CLUSTER_METADATA_TOPIC, REMOTE_INDEX_CACHE};
 use crate::inspect::verify::kraft::{BOOTSTRAP, QUORUM_STATE, check_snapshot, snapshot_end};
 use crate::inspect::view::View;
 use crate::io::{
-    Audience, FileSystem, OpenMode, copy_to_file, exists, read_file, remove_file_if_exists,
+    FileSystem, OpenMode, copy_to_file, exists, modes, read_file, remove_file_if_exists,
 };
 use crate::types::TopicPartition;
 
@@ -135,13 +135,19 @@ fn copy_snapshot(
     overwrites: bool,
 ) -> Result<()> {
     check_snapshot(source, from)?;
-    let audience = Audience::of(source, from.ancestors().take(2))?;
     // The content of a snapshot never changes.
     if !overwrites && check_snapshot(fs, to).is_ok() {
-        return audience.restrict(fs, to);
+        return Ok(());
     }
     let file = source.open(from, OpenMode::Read)?;
     let staged = to.with_extension("checkpoint.part");
-    copy_to_file(fs, &*file, 0..file.len()?, &staged, audience)?;
+    // The bootstrap checkpoint can hold credentials, and is not in a log's private folder.
+    drop(fs.open(&staged, OpenMode::Truncate)?);
+    modes::restrict(
+        fs,
+        &staged,
+        modes::of_copy_in(fs, to.parent().unwrap_or(to))?,
+    )?;
+    copy_to_file(fs, &*file, 0..file.len()?, &staged, None)?;
     fs.rename(&staged, to)
 }

@@ -49,7 +49,7 @@ fn separate(
         if !staged.is_new && is_shared(fs, &path)? {
             let copy = staged.dir.join(format!("link.{STAGED}"));
             let file = fs.open(&path, OpenMode::Read)?;
-            copy_to_file(fs, &*file, 0..file.len()?, &copy, staged.audience)?;
+            copy_to_file(fs, &*file, 0..file.len()?, &copy, None)?;
             drop(file);
             fs.rename(&copy, &path)?;
             has_replaced = true;

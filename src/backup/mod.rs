@@ -252,8 +252,9 @@ impl Selection {
     }
 }
 
-fn is_offsets(partition: &TopicPartition) -> bool {
-    &*partition.topic == OFFSETS_TOPIC
+/// Whether a log has the positions of consumer groups or of share groups, which must not be ahead of the records.
+fn has_positions(partition: &TopicPartition) -> bool {
+    [OFFSETS_TOPIC, "__share_group_state"].contains(&&*partition.topic)
 }
 
 /// A finding that does not fail the backup.

@@ -7,7 +7,7 @@
 
 use super::instant::Bounds;
 use super::stage::Staged;
-use super::{Run, is_offsets};
+use super::{Run, has_positions};
 use crate::error::Result;
 use crate::format::journal::USED_FILE;
 use crate::inspect::view::{holders, partitions};
@@ -65,14 +65,17 @@ impl Run<'_> {
         let mut waiting = Waiting::new();
         let bounded = self.sources.bounds.iter().flat_map(Bounds::keys);
         let all = self.sources.planned.iter().chain(bounded).cloned();
-        let (offsets, mut others): (SortedSet<_>, SortedSet<_>) = all.partition(is_offsets);
+        let (offsets, mut others): (SortedSet<_>, SortedSet<_>) = all.partition(has_positions);
         for partition in &offsets {
             self.stage_or_copy(partition, &mut waiting)?;
         }
         if self.sources.selection.only.is_empty() && self.sources.bounds.is_none() {
             // The staged positions may rely on records in a log that was created since the start.
             let now = partitions(&*self.sources.fs, &self.sources.selection.dirs)?;
-            others.extend(now.into_iter().filter(|partition| !is_offsets(partition)));
+            others.extend(
+                now.into_iter()
+                    .filter(|partition| !has_positions(partition)),
+            );
         }
         for partition in &others {
             self.stage_or_copy(partition, &mut waiting)?;
@@ -154,5 +157,5 @@ impl Run<'_> {
 
 /// In a restore the positions move back, which must precede the records.
 fn comes_last(staged: &Staged) -> bool {
-    is_offsets(&staged.copied.partition) && !staged.overwrites
+    has_positions(&staged.copied.partition) && !staged.overwrites
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::instant::{Bounds, Owner};
 use super::stage::loading;
-use super::{failure, is_offsets, warning};
+use super::{failure, warning};
 use crate::config::{LogConfig, OnCorruption, Resolved, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{Offsets, RECOVERY_POINT_FILE};
@@ -248,6 +248,7 @@ impl<'a> Sources<'a> {
             let kinds = entries
                 .iter()
                 .map(|entry| (entry, classify_dir(&entry.name)));
+            let is_offsets = |log: &TopicPartition| &*log.topic == OFFSETS_TOPIC;
             let mut has_other_offsets = false;
             for (entry, kind) in kinds.filter(|(entry, _)| entry.kind == EntryKind::Dir) {
                 match kind {

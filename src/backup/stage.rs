@@ -20,10 +20,11 @@ use crate::format::writer_history::{WriterHistory, WrittenBy};
 use crate::format::{epoch_checkpoint, partition_metadata, store_file};
 use crate::inspect::view::View;
 use crate::io::{
-    Audience, FileIdentity, FileSystem, ManualClock, OverlayFs, SMALL_FILE_BYTES_MAX, copy_to_file,
-    exists, read_parsed,
+    FileIdentity, FileSystem, ManualClock, OverlayFs, SMALL_FILE_BYTES_MAX, copy_to_file, exists,
+    modes, read_parsed,
 };
 use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
+use crate::log::shell_word;
 use crate::log::{
     DirHealth, Finding, FindingKind, HighWatermark, LoadOptions, Log, LogPlace, PropertiesFile,
     Shutdown, check_link, group_files, manifest_file, open_all, proven_end, read_writer_history,
@@ -49,7 +50,6 @@ pub(super) struct Staged {
     pub(super) corruption: Option<Error>,
     pub(super) layout: Layout,
     pub(super) source: u32,
-    pub(super) audience: Audience,
     pub(super) config: Arc<LogConfig>,
     pub(super) entries: Entries,
     pub(super) topic_id: Option<Uuid>,
@@ -290,18 +290,9 @@ impl<'a> Stager<'a> {
         let lost_tail = lost_tail(view, log)?;
         let overwrites = self.approve(view, log, &prefix, &lost, lost_tail.as_ref())?;
         let layout = prefix.layout(&self.held, overwrites);
-        let segments = log.segments();
-        let files = segments
-            .iter()
-            .map(|segment| segment.path(SegmentFileKind::Log));
-        let audience = Audience::of(
-            source,
-            files.chain([view.dir.with_file_name(""), view.dir.clone()]),
-        )?;
         if self.is_new {
-            fs.create_dir(&self.dir)?;
+            fs.create_dir_with_mode(&self.dir, modes::of_copy_in(fs, &self.target.path)?)?;
         }
-        audience.restrict(fs, &self.dir)?;
         let mut copied = Copied {
             partition: self.partition.clone(),
             start: prefix.start,
@@ -317,7 +308,7 @@ impl<'a> Stager<'a> {
                 _ if layout.is_staged(base) => (0, STAGED),
                 _ => continue,
             };
-            self.write(part, from, staged_path(&self.dir, base, suffix), audience)?;
+            self.write(part, from, staged_path(&self.dir, base, suffix))?;
             copied.segments_copied += 1;
             copied.bytes_copied += part.read.valid_bytes - from;
         }
@@ -330,7 +321,6 @@ impl<'a> Stager<'a> {
             overwrites,
             layout,
             source: self.source,
-            audience,
             config: log.config(),
             entries: Entries::of(view, log, prefix.start..prefix.end),
             topic_id: log.topic_id(),
@@ -341,7 +331,7 @@ impl<'a> Stager<'a> {
             commits,
             epochs: epoch_checkpoint::write(&epochs(view, log, prefix.start)?),
             snapshots: match prefix.corruption {
-                None => self.write_snapshots(view, log, audience)?,
+                None => self.write_snapshots(view, log)?,
                 Some(_) => Vec::new(),
             },
             kraft: is_kraft
@@ -352,22 +342,17 @@ impl<'a> Stager<'a> {
     }
 
     /// Writes the valid bytes of a segment from the position `from` on, unless an earlier attempt has.
-    fn write(&mut self, part: &Part, from: u64, path: PathBuf, audience: Audience) -> Result<()> {
+    fn write(&mut self, part: &Part, from: u64, path: PathBuf) -> Result<()> {
         let (file, end) = (part.segment.file(), part.read.valid_bytes);
         let version = (file.identity()?, end);
         if self.written.remove(&path) != Some(version) {
-            copy_to_file(&*self.target.fs, &**file, from..end, &path, audience)?;
+            copy_to_file(&*self.target.fs, &**file, from..end, &path, None)?;
         }
         self.written.insert(path, version);
         Ok(())
     }
 
-    fn write_snapshots(
-        &self,
-        view: &View<'_>,
-        log: &Log,
-        audience: Audience,
-    ) -> Result<Vec<(Offset, Snapshot)>> {
+    fn write_snapshots(&self, view: &View<'_>, log: &Log) -> Result<Vec<(Offset, Snapshot)>> {
         let (fs, mut staged) = (&*self.target.fs, Vec::new());
         for (offset, own) in snapshots(view, log)? {
             let path = staged_path(&self.dir, offset, &format!("snapshot.{STAGED}"));
@@ -378,7 +363,7 @@ impl<'a> Stager<'a> {
                     staged.push((offset, Snapshot::Memory(content)));
                     continue;
                 }
-                Some(file) => copy_to_file(fs, &*file, 0..file.len()?, &path, audience)?,
+                Some(file) => copy_to_file(fs, &*file, 0..file.len()?, &path, None)?,
                 None => log.write_producer_snapshot(fs, &path)?,
             }
             staged.push((offset, Snapshot::File(path)));
@@ -418,7 +403,7 @@ impl<'a> Stager<'a> {
             (Some(conflict), None) => Err(Error::invalid_argument(format!(
                 "{to} is unchanged because {conflict}; check the order of source and target. To restore from it, run \
                  `klog copy {} NEW_DIR`. Otherwise copy to a new directory, or overwrite it with {OVERWRITE}",
-                self.target.path.display()
+                shell_word(&self.target.path)
             ))),
         }
     }

@@ -13,8 +13,8 @@ use crate::format::marker;
 use crate::format::names::{DirKind, classify_dir, marked_dir_name};
 use crate::format::uuid::Uuid;
 use crate::io::{
-    EntryKind, FileLock, FileSystem, PoolOptions, PooledFs, create_dir_all, exists,
-    remove_file_if_exists, replace_file,
+    EntryKind, FileLock, FileSystem, PoolOptions, PooledFs, exists, modes, remove_file_if_exists,
+    replace_file,
 };
 use crate::log::Finding;
 use crate::log::verdict::Policy;
@@ -53,7 +53,7 @@ impl Target {
         overwrite: bool,
         findings: &mut Vec<Finding>,
     ) -> Result<Self> {
-        create_dir_all(&**base, path)?;
+        modes::create_private_dir(&**base, path, modes::FOR_USER)?;
         let lock = crate::inspect::lock(&**base, path)?;
         let options = PoolOptions {
             owns_files: true,

@@ -26,6 +26,7 @@ mod output;
 pub mod pass;
 pub(crate) mod queue;
 mod rewrite;
+pub(crate) mod saved_copies;
 mod source;
 pub(crate) mod split;
 pub mod state;

@@ -148,6 +148,7 @@ impl<'l> Files<'l> {
             SegmentFileKind::TimeIndex,
         ] {
             writer.segment().set_modified(kind, self.modified)?;
+            writer.segment().share_mode_with(kind)?;
         }
         writer.close();
         Ok(written)

@@ -24,7 +24,7 @@ pub(crate) enum Item {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Inventory {
-    /// By relative path, with `/` as the separator. No path has a line break.
+    /// By relative path, with `/` as the separator.
     pub(crate) items: SortedMap<String, Item>,
     pub(crate) damage: Vec<Damage>,
 }
@@ -32,9 +32,17 @@ pub(crate) struct Inventory {
 /// Corruption or a loss that the source already had.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Damage {
-    /// The folder of the log, or of its log directory. It has no spaces.
+    /// The folder of the log, or of its log directory.
     pub(crate) folder: String,
     pub(crate) text: String,
+}
+
+/// What stands for a separator inside a path. No path has two slashes in a row.
+const LINE_FEED: &str = "//n";
+const SPACE: &str = "//s";
+
+fn unescaped(path: &str) -> String {
+    path.replace(LINE_FEED, "\n").replace(SPACE, " ")
 }
 
 impl Inventory {
@@ -63,6 +71,7 @@ impl Inventory {
     pub(crate) fn write(&self) -> Vec<u8> {
         let mut text = format!("{TITLE}{VERSION}\n");
         for (path, item) in &self.items {
+            let path = path.replace('\n', LINE_FEED);
             let _ = match item {
                 Item::Folder => writeln!(text, "folder {path}"),
                 Item::File { len, crc32c } => writeln!(text, "file {len} {crc32c:08x} {path}"),
@@ -70,7 +79,8 @@ impl Inventory {
         }
         for damage in &self.damage {
             let line = damage.text.replace(char::is_control, " ");
-            let _ = writeln!(text, "damage {} {line}", damage.folder);
+            let folder = damage.folder.replace('\n', LINE_FEED).replace(' ', SPACE);
+            let _ = writeln!(text, "damage {folder} {line}");
         }
         checksum_line::append(&text)
     }
@@ -110,13 +120,13 @@ impl Inventory {
             }
             ("damage", rest) => {
                 let (folder, text) = rest.split_once(' ')?;
-                let (folder, text) = (folder.to_owned(), text.to_owned());
+                let (folder, text) = (unescaped(folder), text.to_owned());
                 self.damage.push(Damage { folder, text });
                 return Some(());
             }
             _ => return None,
         };
-        let earlier = self.items.insert(path.to_owned(), item);
+        let earlier = self.items.insert(unescaped(path), item);
         earlier.is_none().then_some(())
     }
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::path::Path;
 
-use super::{Audience, File, FileSystem, OpenMode};
+use super::{File, FileSystem, OpenMode, modes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::to_usize;
 
@@ -39,17 +39,17 @@ pub(crate) fn append_range(source: &dyn File, range: Range<u64>, target: &dyn Fi
     target.sync()
 }
 
-/// Writes a range of `source` as the file `path`, which only `audience` may read, and syncs the content. A failure leaves no
-/// file.
+/// Writes a range of `source` as the file `path`, and syncs the content. The file gets the permissions of the `original`, if one is
+/// given. A failure leaves no file.
 pub(crate) fn copy_to_file(
     fs: &dyn FileSystem,
     source: &dyn File,
     range: Range<u64>,
     path: &Path,
-    audience: Audience,
+    original: Option<&Path>,
 ) -> Result<()> {
     let target = fs.open(path, OpenMode::Truncate)?;
-    let restricted = audience.restrict(fs, path);
+    let restricted = original.map_or(Ok(()), |original| modes::inherit(fs, original, path));
     let copied = restricted.and_then(|()| append_range(source, range, &*target));
     drop(target);
     copied.inspect_err(|_| drop(fs.remove_file(path)))

@@ -78,23 +78,3 @@ fn open_at(dir: Option<&File>, path: &Path, flags: libc::c_int) -> io::Result<Ow
     // SAFETY: the descriptor is new and has no other owner.
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
-
-/// Writes a line to standard error, unless that is closed or full. A warning must neither stall its caller nor raise SIGPIPE.
-pub(crate) fn print_if_ready(line: &str) {
-    let mut stream = libc::pollfd {
-        fd: libc::STDERR_FILENO,
-        events: libc::POLLOUT,
-        revents: 0,
-    };
-    // SAFETY: `stream` is one valid entry.
-    unsafe { libc::poll(&raw mut stream, 1, 0) };
-    if stream.revents == libc::POLLOUT {
-        // A pipe that is ready has space for this much.
-        let text = format!(
-            "{}\n",
-            &line[..line.floor_char_boundary(libc::PIPE_BUF - 1)]
-        );
-        // SAFETY: the pointer and the length are those of `text`.
-        unsafe { libc::write(libc::STDERR_FILENO, text.as_ptr().cast(), text.len()) };
-    }
-}

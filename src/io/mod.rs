@@ -11,7 +11,6 @@
 //! descriptor is close-on-exec; only `write_mapped` writes through a mapping. Implements design.md, c-abi.md.
 #![allow(clippy::disallowed_methods)] // this is the place that the rule keeps free
 
-mod audience;
 mod bell;
 mod ceiling;
 pub(crate) mod changes;
@@ -25,6 +24,7 @@ pub(crate) mod host;
 mod listing;
 mod lock;
 mod mapping;
+pub(crate) mod modes;
 mod overlay;
 mod owner;
 mod page_cache;
@@ -40,6 +40,7 @@ mod revoked;
 pub mod sim;
 pub(crate) mod socket;
 mod space;
+mod standard_error;
 mod stream;
 pub(crate) mod sync;
 pub mod thread;
@@ -58,18 +59,16 @@ use std::sync::Arc;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TimestampMs;
 
-pub(crate) use audience::Audience;
-pub use audience::Permissions;
 pub use bell::{Bell, Heard};
 pub use ceiling::{Ceiling, LastWords};
 pub use clock::{Clock, ManualClock, Stopwatch, SystemClock};
 pub(crate) use clock::{wall_offset_ms, wall_time};
 pub(crate) use copy::{append_range, copy_to_file, has_same_bytes};
 pub use deadline::Deadline;
-pub(crate) use descriptor::print_if_ready;
 pub use eventfd::EventFd;
 pub use host::{Holder, free_bytes};
 pub use mapping::Mapping;
+pub use modes::Permissions;
 pub use overlay::OverlayFs;
 pub(crate) use page_cache::{CachedPages, PAGE_BYTES, PageCache};
 pub(crate) use patched::{Patch, Patches};
@@ -87,6 +86,7 @@ pub(crate) use space::{
     Rank, Request, Space, SpaceFs, SpaceOptions, Spaces, Usage, Waiters, borrowing_reserve,
     check_limit, is_borrowing, is_essential,
 };
+pub(crate) use standard_error::print_if_ready;
 pub use stream::read_stream;
 pub use unmapped::UnmappedFs;
 pub use wait_fd::WaitFd;
@@ -264,6 +264,10 @@ pub trait FileSystem: Send + Sync + Debug {
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>>;
     /// Makes one directory; its parent exists. An existing directory is not an error.
     fn create_dir(&self, path: &Path) -> Result<()>;
+    /// As [`Self::create_dir`], with at most the permissions `mode`. A wrapper should forward this.
+    fn create_dir_with_mode(&self, path: &Path, _mode: u32) -> Result<()> {
+        self.create_dir(path)
+    }
     /// The entries of a directory, in no order.
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>>;
     /// What a path leads to; an error with ENOENT if nothing.
@@ -283,7 +287,7 @@ pub trait FileSystem: Send + Sync + Debug {
     fn remove_dir(&self, path: &Path) -> Result<()>;
     /// Makes the names in a directory durable.
     fn sync_dir(&self, dir: &Path) -> Result<()>;
-    /// Sets the modification time of a file.
+    /// Sets the modification time of a file, unless its volume keeps the times for itself.
     fn set_modified(&self, path: &Path, time: TimestampMs) -> Result<()>;
     /// Creates `path` if need be and takes an exclusive lock on it without waiting; `None` if another owner has it.
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>>;
@@ -454,23 +458,7 @@ pub fn sync_name(fs: &dyn FileSystem, path: &Path) -> Result<()> {
 /// Makes a directory and those above it that are missing, each made durable in its parent (manager.md 1.3 step 2). So is
 /// the lowest that exists: an earlier call may not have got that far.
 pub fn create_dir_all(fs: &dyn FileSystem, path: &Path) -> Result<()> {
-    if exists(fs, path)? {
-        return sync_name(fs, path);
-    }
-    create_dir_unnamed(fs, path)?;
-    match parent_of(path) {
-        Some(parent) => fs.sync_dir(parent),
-        None => Ok(()),
-    }
-}
-
-/// As [`create_dir_all`] for a missing directory, but leaves the sync of its own name to the caller.
-pub(crate) fn create_dir_unnamed(fs: &dyn FileSystem, path: &Path) -> Result<()> {
-    let parent = path.parent().filter(|p| !p.as_os_str().is_empty());
-    if let Some(parent) = parent {
-        create_dir_all(fs, parent)?;
-    }
-    fs.create_dir(path)
+    modes::create_private_dir(fs, path, modes::FOR_ALL)
 }
 
 /// Replaces a small file so that a power cut leaves the old or the new content, never a mixture: write `NAME.tmp`,

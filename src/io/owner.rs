@@ -54,11 +54,14 @@ pub(super) fn open_writable(path: &Path, flags: libc::c_int) -> io::Result<File>
     Ok(file)
 }
 
-/// Creates one directory.
-pub(super) fn create_dir(path: &Path) -> io::Result<()> {
+/// Creates one directory, with at most the permissions `mode`.
+pub(super) fn create_dir(path: &Path, mode: u32) -> io::Result<()> {
     let entry = ForeignEntry::of(path)?;
-    restart::create_dir(path)?;
-    let Some(entry) = entry else { return Ok(()) };
+    restart::create_dir(path, mode)?;
+    let Some(mut entry) = entry else {
+        return Ok(());
+    };
+    entry.is_shared &= mode & GROUP_WRITE != 0;
     entry
         .open(O_DIRECTORY | O_NOFOLLOW)
         .and_then(|created| entry.give(&created))

@@ -534,6 +534,10 @@ impl FileSystem for PooledFs {
         self.inner.create_dir(path)
     }
 
+    fn create_dir_with_mode(&self, path: &Path, mode: u32) -> Result<()> {
+        self.inner.create_dir_with_mode(path, mode)
+    }
+
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
         self.pool.retrying(|| self.inner.list(dir))
     }

@@ -327,7 +327,11 @@ impl FileSystem for RealFs {
     }
 
     fn create_dir(&self, path: &Path) -> Result<()> {
-        match owner::create_dir(path) {
+        self.create_dir_with_mode(path, super::modes::FOR_ALL)
+    }
+
+    fn create_dir_with_mode(&self, path: &Path, mode: u32) -> Result<()> {
+        match owner::create_dir(path, mode) {
             Err(e)
                 if e.kind() == std::io::ErrorKind::AlreadyExists
                     && self
@@ -400,7 +404,11 @@ impl FileSystem for RealFs {
         let file =
             RevokedInChild::new(|| descriptor::open(None, path, libc::O_RDONLY)).map_err(fail)?;
         let time = UNIX_EPOCH + Duration::from_millis(u64::try_from(time.0).unwrap_or(0));
-        restart::call(|| file.set_modified(time)).map_err(fail)
+        match restart::call(|| file.set_modified(time)).map_err(fail) {
+            // The file then seems newer than it is, which can only delay its retention.
+            Err(e) if e.is_refused_by_volume() => Ok(()),
+            outcome => outcome,
+        }
     }
 
     fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {

@@ -7,6 +7,7 @@
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -80,11 +81,11 @@ pub(super) fn fstat(file: &File) -> io::Result<Metadata> {
     call(|| file.metadata())
 }
 
-pub(super) fn create_dir(path: &Path) -> io::Result<()> {
+pub(super) fn create_dir(path: &Path, mode: u32) -> io::Result<()> {
     let exists = |e: &io::Error| {
         e.kind() == ErrorKind::AlreadyExists && lstat(path).is_ok_and(|found| found.is_dir())
     };
-    once(|| fs::create_dir(path), exists)
+    once(|| fs::DirBuilder::new().mode(mode).create(path), exists)
 }
 
 pub(super) fn remove_file(path: &Path) -> io::Result<()> {

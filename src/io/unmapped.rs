@@ -118,6 +118,10 @@ impl FileSystem for UnmappedFs {
         self.0.create_dir(path)
     }
 
+    fn create_dir_with_mode(&self, path: &Path, mode: u32) -> Result<()> {
+        self.0.create_dir_with_mode(path, mode)
+    }
+
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
         self.0.list(dir)
     }

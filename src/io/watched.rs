@@ -270,6 +270,11 @@ impl FileSystem for WatchedFs {
         self.base.create_dir(path)
     }
 
+    fn create_dir_with_mode(&self, path: &Path, mode: u32) -> Result<()> {
+        self.watch.before(FileOperation::CreateDir, path)?;
+        self.base.create_dir_with_mode(path, mode)
+    }
+
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
         self.watch.before(FileOperation::List, dir)?;
         self.base.list(dir)

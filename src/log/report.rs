@@ -4,7 +4,8 @@
 //! A finding is printed as one line of tab-separated fields. klog.h documents this format.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::fmt::Write;
+use std::path::{Path, PathBuf};
 
 use crate::error::ErrorKind;
 use crate::types::TopicPartition;
@@ -78,6 +79,32 @@ pub fn escape(text: &str) -> String {
     text.replace('\\', "\\\\")
         .replace('\t', "\\t")
         .replace('\n', "\\n")
+}
+
+/// A path as one argument of a printed command, which users paste into a shell.
+#[must_use]
+pub fn shell_word(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let not_an_option = if text.starts_with('-') { "./" } else { "" };
+    let text = format!("{not_an_option}{text}");
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+:,@".contains(c);
+    if text.chars().all(is_plain) {
+        return text;
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+/// Replaces each control character by `\u00NN`, so that `text` can neither steer a terminal nor add a line to a log.
+pub(crate) fn without_controls(text: &str) -> String {
+    let mut plain = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() {
+            let _ = write!(plain, "\\u{:04x}", u32::from(character));
+        } else {
+            plain.push(character);
+        }
+    }
+    plain
 }
 
 /// Collects the findings and counters of one log while it is loaded.

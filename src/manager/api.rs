@@ -16,7 +16,7 @@ use super::{
 use crate::cleaner::stats::Cleaned;
 use crate::cleaner::watch::{CancelCheck, Progress};
 use crate::config::{ConfigSet, Resolved, TopicOverrides};
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::uuid::Uuid;
 use crate::io::{Clock, exists, wall_time};
 use crate::log::{
@@ -459,8 +459,8 @@ impl Manager {
     /// Removes every record with `key` from the files of a log, whatever its cleanup policy is. Other records keep their
     /// offsets, and no tombstone is written. Records that are appended during the call may remain.
     ///
-    /// Reads the whole log, and fails before any change if it is corrupt, or if a batch is larger than `batch_bytes_max`. BUSY
-    /// if a cleaner pass runs on the log, CLEAN_PAUSED if its cleaning is paused. An interrupted call can be repeated.
+    /// Reads the whole log, and fails before any change if it is corrupt, if its quarantine may hold the key, or if a batch is larger than
+    /// `batch_bytes_max`. BUSY if a cleaner pass runs on the log, CLEAN_PAUSED if its cleaning is paused. An interrupted call can be repeated.
     pub fn erase_key(
         &self,
         log: &Arc<Log>,
@@ -468,6 +468,14 @@ impl Manager {
         pass: Pass,
         batch_bytes_max: Option<usize>,
     ) -> Result<Erased> {
+        let quarantine = log.dir().join(crate::format::names::QUARANTINE_DIR);
+        if crate::cleaner::saved_copies::may_hold_key(self.context.fs(), &quarantine, key)? {
+            let text = format!(
+                "{} may hold the key in records that a recovery has saved; remove that folder, and erase again",
+                quarantine.display()
+            );
+            return Err(Error::new(ErrorKind::CorruptState, text).in_file(&quarantine));
+        }
         self.erase_records(
             log,
             &|record| record.key == Some(key),
@@ -662,7 +670,8 @@ impl Manager {
         }
     }
 
-    /// Lists the positions of one group or of all, sorted by group and partition.
+    /// Lists the positions of one group or of all, sorted by group and partition. A consumer first refreshes its logs, because
+    /// one that has stopped reading would not see its lag grow.
     pub fn group_offsets(&self, group: Option<&str>) -> Result<Vec<GroupOffset>> {
         for log in self.logs() {
             // A log that is gone has no lag.

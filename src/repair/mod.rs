@@ -19,8 +19,8 @@ use crate::format::marker;
 use crate::inspect::verify::Verdict;
 use crate::inspect::{Selection, lock};
 use crate::io::{
-    Audience, File, FileSystem, OpenMode, OverlayFs, absolute, copy_to_file, create_dir_all,
-    exists, replace_file, sync_name,
+    File, FileSystem, OpenMode, OverlayFs, absolute, copy_to_file, create_dir_all, exists, modes,
+    replace_file, sync_name,
 };
 use crate::log::verdict::Policy;
 use crate::log::{Custody, Finding};
@@ -425,12 +425,14 @@ fn keep(fs: &dyn FileSystem, dir: &Path, quarantine: &Path, plan: &Plan) -> Resu
             continue;
         }
         let to = quarantine.join(change.piece());
+        if !any {
+            modes::create_private_dir(fs, quarantine, modes::FOR_USER)?;
+        }
         if let Some(parent) = to.parent() {
             create_dir_all(fs, parent)?;
         }
         let source = fs.open(&dir.join(&change.path), OpenMode::Read)?;
-        let audience = Audience::of(fs, change.path.ancestors().map(|path| dir.join(path)))?;
-        copy_to_file(fs, &*source, range, &to, audience)
+        copy_to_file(fs, &*source, range, &to, None)
             .map_err(|e| e.context(change.path.display()))?;
         sync_name(fs, &to)?;
         any = true;

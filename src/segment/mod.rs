@@ -171,6 +171,15 @@ impl Segment {
         Ok(self.fs.stat(&self.path(SegmentFileKind::Log))?.modified)
     }
 
+    /// Gives one of the segment's files the permissions of its `.log`.
+    pub(crate) fn share_mode_with(&self, kind: SegmentFileKind) -> Result<()> {
+        crate::io::modes::inherit(
+            &*self.fs,
+            &self.path(SegmentFileKind::Log),
+            &self.path(kind),
+        )
+    }
+
     /// Sets the modification time of one of the segment's files.
     pub fn set_modified(&self, kind: SegmentFileKind, time: TimestampMs) -> Result<()> {
         self.fs.set_modified(&self.path(kind), time)

@@ -94,18 +94,28 @@ fn it_says_what_it_cannot_reach_and_stops_at_corruption() {
         "00000000000000000012.log",
     );
     shell.run("klog repair data --salvage --apply");
+    shell.run("mv data.quarantine-* saved");
     assert_prints(&shell, erase, " tombstone=30\n");
     assert_eq!(
         shell.run("klog cat data orders-0 --template '%o %k %v' | grep xfe"),
         "30 \\xfe \\N\n"
     );
     shell.run("touch data/klog.journal.rejected");
+    assert_prints(
+        &shell,
+        "klog erase data orders --key order-7",
+        "replicas, backups",
+    );
+    shell.run("echo order-7 | tee data/klog.journal.rejected >> saved/orders-0/00000000000000000012.log; mv saved data.quarantine-1");
     for part in [
-        "replicas, backups, the quarantine",
-        "/data.quarantine-",
+        "/data.quarantine-1/orders-0 may hold",
         "klog.journal.rejected may hold",
     ] {
-        assert_prints(&shell, "klog erase data orders --key order-7", part);
+        assert_prints(
+            &shell,
+            "klog erase data orders --key order-7 # exits with 1",
+            part,
+        );
     }
 }
 

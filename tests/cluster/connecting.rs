@@ -44,6 +44,54 @@ fn an_unreachable_broker_and_invalid_properties_are_named() {
 }
 
 #[test]
+fn security_properties_without_a_protocol_are_refused() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let site = Site::of(&silent.local_addr().unwrap().to_string());
+    site.append("d", "t-0", "a");
+    let login = format!("-X sasl.mechanism=PLAIN -X sasl.username=u -X sasl.password={PASSWORD}");
+    for verb in ["push d", "pull e t"] {
+        for properties in [&login, "-X ssl.ca.location=ca.pem"] {
+            site.expect(
+                &format!("{verb} -b {properties}"),
+                2,
+                "without security.protocol",
+            );
+        }
+    }
+}
+
+#[test]
+fn a_password_has_left_the_arguments_before_the_first_connection() {
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let site = Site::of(&server.local_addr().unwrap().to_string());
+    site.append("d", "t-0", "a");
+    let mut child = std::process::Command::new(crate::support::command::binary())
+        .arg("push")
+        .arg(site.path("d"))
+        .args(["-b", &server.local_addr().unwrap().to_string()])
+        .args([
+            "-Xsecurity.protocol=SASL_PLAINTEXT",
+            "-Xsasl.mechanism=PLAIN",
+            "-Xsasl.username=u",
+        ])
+        .args([
+            &format!("-Xsasl.password={PASSWORD}"),
+            "-X",
+            &format!("ssl.key.password={PASSWORD}"),
+        ])
+        .spawn()
+        .unwrap();
+    let _connection = server.accept().unwrap();
+    let arguments = std::fs::read_to_string(format!("/proc/{}/cmdline", child.id())).unwrap();
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert!(
+        arguments.contains("sasl.password") && !arguments.contains(PASSWORD),
+        "{arguments}"
+    );
+}
+
+#[test]
 fn the_library_contains_no_kafka_client() {
     let deps = std::env::current_exe().unwrap();
     for name in ["libklog.a", "libklog.so"] {

@@ -102,15 +102,11 @@ fn a_copy_of_one_topic_says_that_it_lacks_the_positions() {
 }
 
 #[test]
-fn backups_and_quarantines_are_as_private_as_their_source() {
+fn quarantines_are_as_private_as_their_source() {
     run(
         "umask 022; open() { [ -z \"$(find \"$@\" -type f -perm /077)\" ] || return 0; return 1; }
-        chmod -R go+rX d; klog copy d b; open b/ledger-0
-        chmod go= d; klog copy d b; klog copy d new
-        for dir in {b,new}/{ledger-0,__cluster_metadata-0}; do fails open $dir; done
-        chmod 755 d; chmod 640 d/$middle; klog copy d group; [ $(stat -c %a group/$middle) = 640 ]
         chmod 600 d/ledger-0/*; spoil d/$middle 300; cp -a d e
-        klog repair d --apply --quarantine q; [ -d q/ledger-0 ]; fails open q/ledger-0
+        klog repair d --apply --quarantine q; [ -d q/ledger-0 ]; [ $(stat -c %a q) = 700 ]
         rm e/.kafka_cleanshutdown e/recovery-point-offset-checkpoint; klog recover e
         [ -d e/ledger-0/klog-quarantine ]; fails open e/ledger-0/klog-quarantine",
     );

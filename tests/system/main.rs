@@ -12,6 +12,7 @@ use klog_test_support::native;
 mod support;
 
 mod failures;
+mod file_times;
 mod guarantees;
 mod host;
 mod inodes;
@@ -23,5 +24,6 @@ mod real;
 mod resuming;
 mod soak;
 mod space;
+mod standard_error;
 mod terminal;
 mod tombstones;

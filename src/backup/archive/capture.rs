@@ -1,12 +1,12 @@
 //! Fixes what an archive will hold, before its first byte is written.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::capture_log::{CapturedLog, Content, capture_log, corruption_in};
 use crate::backup::instant::Bounds;
 use crate::backup::sources::Sources;
-use crate::backup::{ROUNDS_MAX, failure, is_offsets};
+use crate::backup::{ROUNDS_MAX, failure, has_positions};
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{self, LOG_START_FILE, Offsets};
@@ -20,11 +20,11 @@ use crate::inspect::verify::kraft::{BOOTSTRAP, check_snapshot};
 use crate::inspect::view::{holders, partitions};
 use crate::inspect::{Selection, ensure_is_dir};
 use crate::io::{
-    Audience, EntryKind, FileSystem, absolute, exists, make_room_for_files, read_file,
+    Clock, EntryKind, FileSystem, SystemClock, absolute, exists, make_room_for_files, read_file,
 };
 use crate::log::{Finding, check_link};
 use crate::sorted::SortedSet;
-use crate::types::TopicPartition;
+use crate::types::{ProducerId, TimestampMs, TopicPartition};
 
 /// Log directories as they were at one instant. Their segments are open, so their owner may delete or replace them.
 pub struct Capture {
@@ -33,12 +33,13 @@ pub struct Capture {
     /// In the order in which they were read.
     pub(super) logs: Vec<CapturedLog>,
     pub(super) findings: Vec<Finding>,
+    /// The time before the first log was read.
+    started: TimestampMs,
 }
 
 /// What a log directory has besides its logs and checkpoints.
 pub(super) struct CapturedDir {
     pub(super) path: PathBuf,
-    pub(super) audience: Audience,
     pub(super) files: Vec<(String, Content)>,
     /// The recovery points of the logs that it has lost.
     pub(super) lost_ends: Offsets,
@@ -55,6 +56,7 @@ impl Capture {
                 .map_err(|e| e.context("a backup keeps every segment open until it is written"))?;
         }
         for round in 1..=ROUNDS_MAX {
+            let started = SystemClock.now();
             let (mut sources, findings) = Sources::open(fs, &selection, config)?;
             sources.keep_segments_open();
             let mut capture = Self {
@@ -62,6 +64,7 @@ impl Capture {
                 dirs: Vec::new(),
                 logs: Vec::new(),
                 findings,
+                started,
             };
             sources.report(&mut capture.findings)?;
             sources.choose_instant(round > 1, &mut capture.findings)?;
@@ -85,29 +88,35 @@ impl Capture {
         self.logs.iter().map(CapturedLog::bytes).sum()
     }
 
-    /// Takes the permissions for the file `path` from those who cannot read all logs.
-    pub fn restrict(&self, fs: &dyn FileSystem, path: &Path) -> Result<()> {
-        let mut audiences: Vec<_> = self.dirs.iter().map(|dir| dir.audience).collect();
-        audiences.extend(self.logs.iter().map(|log| log.audience));
-        audiences.dedup();
-        for audience in audiences {
-            audience.restrict(fs, path)?;
+    /// For each log of a running broker, a producer whose transaction was in progress. The archive may have only a part of it.
+    #[must_use]
+    pub fn transactions(&self) -> Vec<(TopicPartition, ProducerId)> {
+        let mut found = Vec::new();
+        for log in &self.logs {
+            if let Some((last_active, producer_id)) = log.last_transaction
+                && last_active >= self.started
+            {
+                found.push((log.partition.clone(), producer_id));
+            }
         }
-        Ok(())
+        found
     }
 
     /// The committed offsets are read before all other logs, so they are never ahead of a record.
     fn add_logs(&mut self, sources: &mut Sources<'_>) -> Result<()> {
         let bounded = sources.bounds.iter().flat_map(Bounds::keys);
         let all = sources.planned.iter().chain(bounded).cloned();
-        let (offsets, mut others): (SortedSet<_>, SortedSet<_>) = all.partition(is_offsets);
+        let (offsets, mut others): (SortedSet<_>, SortedSet<_>) = all.partition(has_positions);
         for partition in &offsets {
             self.add_log(sources, partition)?;
         }
         if sources.bounds.is_none() {
             // Those offsets may rely on records in a log that was created since the start.
             let now = partitions(&*self.fs, &sources.selection.dirs)?;
-            others.extend(now.into_iter().filter(|partition| !is_offsets(partition)));
+            others.extend(
+                now.into_iter()
+                    .filter(|partition| !has_positions(partition)),
+            );
         }
         for partition in &others {
             self.add_log(sources, partition)?;
@@ -204,7 +213,6 @@ impl Capture {
         }
         self.dirs.push(CapturedDir {
             path: path.clone(),
-            audience: Audience::of(fs, [path])?,
             files,
             lost_ends: source.lost_ends.clone(),
             has_remote_index_cache: exists(fs, &path.join(REMOTE_INDEX_CACHE))?,

@@ -20,11 +20,11 @@ use crate::format::{epoch_checkpoint, log_properties, partition_metadata};
 use crate::inspect::verify::kraft::{QUORUM_STATE, check_snapshot, snapshot_end};
 use crate::inspect::view::{Lineage, View};
 use crate::io::{
-    Audience, EntryKind, File, FileSystem, OpenMode, OverlayFs, SMALL_FILE_BYTES_MAX, read_file,
+    EntryKind, File, FileSystem, OpenMode, OverlayFs, SMALL_FILE_BYTES_MAX, read_file,
 };
 use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 use crate::log::{Finding, FindingKind, Log, PropertiesFile, read_writer_history, with_limits};
-use crate::types::{Offset, TimestampMs, TopicPartition, to_usize};
+use crate::types::{Offset, ProducerId, TimestampMs, TopicPartition, to_usize};
 
 /// How much of a file's end is compared to detect a truncation.
 const TAIL_BYTES: u64 = 4096;
@@ -35,7 +35,8 @@ pub(super) struct CapturedLog {
     pub(super) from: usize,
     pub(super) partition: TopicPartition,
     pub(super) dir: PathBuf,
-    pub(super) audience: Audience,
+    /// In a running broker, the producer whose transaction has ended last, and when. An open one has the greatest time.
+    pub(super) last_transaction: Option<(TimestampMs, ProducerId)>,
     /// The time of its latest change.
     pub(super) modified: TimestampMs,
     pub(super) files: Vec<(String, Content)>,
@@ -165,13 +166,34 @@ pub(super) fn capture_log(
     })
 }
 
+/// A transaction can be split between logs that are read at different times. It is then open in one of them, or has a marker that was
+/// written after the first was read. A marker has the broker's time, which becomes its producer's last timestamp.
+fn last_transaction(log: &Log) -> Option<(TimestampMs, ProducerId)> {
+    let (mut last, mut after) = (None, None);
+    loop {
+        let page = log.producers_after(after, 1000);
+        let Some((id, _)) = page.last() else {
+            return last;
+        };
+        after = Some(*id);
+        for (id, producer) in &page {
+            if producer.txn_first_offset.is_some() {
+                return Some((TimestampMs(i64::MAX), *id));
+            }
+            if producer.coordinator_epoch >= 0 {
+                last = last.max(Some((producer.last_timestamp, *id)));
+            }
+        }
+    }
+}
+
 impl CapturedLog {
     pub(super) fn bytes(&self) -> u64 {
         self.files.iter().map(|(_, content)| content.len()).sum()
     }
 
     fn empty(view: &View<'_>, from: usize, partition: &TopicPartition) -> Result<Self> {
-        let (mut paths, mut modified) = (Vec::new(), TimestampMs(0));
+        let mut modified = TimestampMs(0);
         for entry in view.files.list(&view.dir)? {
             let file = SegmentFile::parse(&entry.name);
             if entry.kind == EntryKind::File
@@ -179,15 +201,13 @@ impl CapturedLog {
             {
                 let path = view.dir.join(entry.name);
                 modified = modified.max(view.files.stat(&path)?.modified);
-                paths.push(path);
             }
         }
-        paths.extend([view.dir.with_file_name(""), view.dir.clone()]);
         Ok(Self {
             from,
             partition: partition.clone(),
             dir: view.dir.clone(),
-            audience: Audience::of(&*view.files, paths)?,
+            last_transaction: None,
             modified,
             files: Vec::new(),
             checkpoints: None,
@@ -214,6 +234,9 @@ impl CapturedLog {
     ) -> Result<Vec<Error>> {
         let offsets = log.start_offset()..log.end_offset();
         self.end = offsets.end;
+        if view.facts.is_live && log.config().rules.follows_kafka {
+            self.last_transaction = last_transaction(log);
+        }
         // After the view was taken, so that it includes whatever that lacks.
         let lost = lost_segments(view.files.base(), &view.dir, Evidence::LeftoverIndexes)?;
         self.add_segments(view, log, &lost)?;

@@ -18,7 +18,7 @@ mod segment_check;
 mod send;
 
 use crate::error::Result;
-use crate::io::{EntryKind, Permissions};
+use crate::io::EntryKind;
 use crate::log::{Finding, FindingKind};
 use crate::types::TimestampMs;
 
@@ -38,8 +38,6 @@ pub struct EntryHeader {
     pub kind: EntryKind,
     /// The size of the content.
     pub len: u64,
-    /// They let nobody read the entry who cannot read its source.
-    pub permissions: Permissions,
     /// It comes from the source and not from a clock, so that an unchanged log gives the same bytes.
     pub modified: TimestampMs,
 }

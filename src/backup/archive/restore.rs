@@ -32,10 +32,11 @@ use crate::format::names::{RESTORING_DIR, SegmentFile, SegmentFileKind, marked_d
 use crate::format::siblings;
 use crate::format::uuid::Uuid;
 use crate::inspect::inventory::measure;
+use crate::inspect::verify::kraft::BOOTSTRAP;
 use crate::inspect::{is_within, lock_dir, pooled, read_offsets};
 use crate::io::{
-    Audience, DirEntry, EntryKind, FileLock, FileSystem, OpenMode, absolute, create_dir_all,
-    exists, read_parsed, replace_file,
+    DirEntry, EntryKind, FileLock, FileSystem, OpenMode, absolute, exists, modes, read_parsed,
+    replace_file,
 };
 use crate::log::Shutdown;
 use crate::manager::{BrokerView, StoredTopics, introduce_siblings, remove_tree};
@@ -110,14 +111,16 @@ impl Restore {
             );
             return Err(Error::new(ErrorKind::Unsupported, text).in_file(&path));
         }
-        let audience = Audience::allowed_by(header.permissions);
+        let mode = modes::of_copy_in(fs, &self.dirs[*dir])?;
         if header.kind == EntryKind::Dir {
-            fs.create_dir(&path)?;
-            audience.restrict(fs, &path)?;
+            fs.create_dir_with_mode(&path, mode)?;
             return self.receiver.read(header, &place, content, None);
         }
         let file = fs.open(&path, OpenMode::Truncate)?;
-        audience.restrict(fs, &path)?;
+        // It can hold credentials, and is not in a log's private folder.
+        if path.ends_with(BOOTSTRAP) {
+            modes::restrict(fs, &path, mode)?;
+        }
         self.receiver.read(header, &place, content, Some(&*file))?;
         // Retention uses this time for a segment without timestamps.
         fs.set_modified(&path, header.modified)?;
@@ -133,7 +136,7 @@ impl Restore {
     /// Verifies the archive, builds the indexes and moves everything into place. The damaged logs of an archive are restored as
     /// they were, and reported in the findings.
     pub fn finish(mut self, config: &Resolved) -> Result<Summary> {
-        let summary = self.receiver.finish(&self.dirs)?;
+        let mut summary = self.receiver.finish(&self.dirs)?;
         let inventory = self.receiver.verified()?;
         if self.phase == Phase::Staging {
             self.complete_staged(inventory, config)?;
@@ -151,6 +154,13 @@ impl Restore {
         }
         for dir in &self.dirs {
             remove_staging(&*self.fs, dir)?;
+            let has = |name: &str| exists(&*self.fs, &dir.join(name));
+            if has(crate::format::meta_properties::FILE)? && has("lost+found")? {
+                let text = "a broker does not start on a directory with lost+found; remove that folder first";
+                summary
+                    .findings
+                    .push(crate::backup::warning(dir, None, text));
+            }
         }
         Ok(summary)
     }
@@ -188,7 +198,7 @@ impl Restore {
         self.receiver.check_count(&self.dirs)?;
         let fs = &*Arc::clone(&self.fs);
         for dir in &self.dirs {
-            create_dir_all(fs, dir)?;
+            modes::create_private_dir(fs, dir, modes::FOR_USER)?;
         }
         self.check_separate()?;
         for dir in &self.dirs {
@@ -201,7 +211,7 @@ impl Restore {
         self.clear()?;
         self.phase = Phase::Staging;
         for (index, dir) in self.dirs.iter().enumerate() {
-            create_dir_all(fs, &self.staged(index))?;
+            modes::create_private_dir(fs, &self.staged(index), modes::FOR_USER)?;
             remove_tree(fs, &scratch_dir(dir))?;
         }
         Ok(())
@@ -271,7 +281,6 @@ impl Restore {
                     }
                     // Closing a log does not sync its manifest.
                     sync_if_exists(&*fs, &dir.join(manifest::FILE))?;
-                    restrict_files(&*fs, &dir)?;
                 }
                 fs.sync_dir(&dir)?;
             }
@@ -401,13 +410,4 @@ fn set_snapshots_aside(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<(PathBuf, 
         }
     }
     Ok(renamed)
-}
-
-/// Makes the files that recovery has written as private as their folder.
-fn restrict_files(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
-    let audience = Audience::of(fs, [dir])?;
-    for entry in fs.list(dir)? {
-        audience.restrict(fs, &dir.join(entry.name))?;
-    }
-    Ok(())
 }

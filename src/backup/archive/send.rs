@@ -16,7 +16,7 @@ use crate::format::crc::{crc32c, crc32c_append};
 use crate::format::inventory::{self, Damage, Inventory, Item};
 use crate::format::names::REMOTE_INDEX_CACHE;
 use crate::inspect::view::Lineage;
-use crate::io::{Audience, EntryKind, File, FileSystem};
+use crate::io::{EntryKind, File, FileSystem};
 use crate::log::{Finding, FindingKind};
 use crate::types::{Offset, TimestampMs, to_usize};
 
@@ -38,14 +38,12 @@ impl Capture {
             sink,
             inventory: Inventory::default(),
             piece: vec![0; PIECE_BYTES],
-            audience: Audience::Everyone,
             has_gaps: false,
             modified: latest.unwrap_or(TimestampMs(0)),
         };
         let modified = sender.modified;
         let mut checkpoints = Vec::new();
         for (index, dir) in self.dirs.iter().enumerate() {
-            sender.audience = dir.audience;
             sender.folder(&index.to_string())?;
             checkpoints.push(checkpoint_files(&self.logs, index, &dir.lost_ends));
         }
@@ -112,8 +110,6 @@ struct Sender<'a> {
     sink: &'a mut dyn EntrySink,
     inventory: Inventory,
     piece: Vec<u8>,
-    /// Who may read the next entries.
-    audience: Audience,
     /// The time of the next entries that have none of their own.
     modified: TimestampMs,
     /// Whether the current log has shown a gap between two batches.
@@ -132,7 +128,6 @@ impl Sender<'_> {
             path: path.to_owned(),
             kind,
             len,
-            permissions: self.audience.permissions(kind),
             modified,
         })
     }
@@ -190,7 +185,7 @@ impl Sender<'_> {
 
     /// Writes a log. Returns the first damage in its files.
     fn log(&mut self, fs: &dyn FileSystem, log: CapturedLog) -> Result<Option<Error>> {
-        (self.audience, self.modified) = (log.audience, log.modified);
+        self.modified = log.modified;
         self.has_gaps = false;
         let folder = format!("{}/{}", log.from, log.partition);
         self.folder(&folder)?;
@@ -216,7 +211,6 @@ impl Sender<'_> {
         dir: &CapturedDir,
         checkpoints: &[(String, Content)],
     ) -> Result<()> {
-        self.audience = dir.audience;
         if dir.has_remote_index_cache {
             self.folder(&format!("{index}/{REMOTE_INDEX_CACHE}"))?;
         }

@@ -20,14 +20,14 @@ mod plan;
 mod read;
 mod records;
 mod select;
+mod signals;
 mod store;
 mod verb;
 
 use std::process::ExitCode;
 
-use crate::output::Failure;
-
 fn main() -> ExitCode {
+    signals::ignore_file_size_limit();
     if let Err(e) = memory::bound() {
         eprintln!("klog: {e}");
         return ExitCode::from(2);
@@ -53,15 +53,5 @@ fn main() -> ExitCode {
         }
         error.exit()
     });
-    match verb::run(args.command.verb()) {
-        Ok(code) => code,
-        Err(Failure::Usage(e)) => {
-            eprintln!("klog: {e}");
-            ExitCode::from(2)
-        }
-        Err(Failure::Error(e)) => {
-            eprintln!("klog: {}: {e}", e.kind());
-            ExitCode::FAILURE
-        }
-    }
+    output::report(verb::run(args.command.verb()))
 }

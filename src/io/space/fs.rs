@@ -132,10 +132,14 @@ impl FileSystem for SpaceFs {
     }
 
     fn create_dir(&self, path: &Path) -> Result<()> {
+        self.create_dir_with_mode(path, crate::io::modes::FOR_ALL)
+    }
+
+    fn create_dir_with_mode(&self, path: &Path, mode: u32) -> Result<()> {
         let Some(space) = self.spaces.holding(path) else {
-            return self.base.create_dir(path);
+            return self.base.create_dir_with_mode(path, mode);
         };
-        let create = || space.creating(None, || self.base.create_dir(path));
+        let create = || space.creating(None, || self.base.create_dir_with_mode(path, mode));
         match space.ledger.get() {
             Some(ledger) if ledger.find(path).is_none() => {
                 Self::create(space, ledger, path, true, create).map(drop)

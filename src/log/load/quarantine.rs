@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use crate::error::{ErrorKind, Result};
 use crate::format::names::{QUARANTINE_DIR, SegmentFile, SegmentFileKind};
 use crate::io::{
-    Audience, EntryKind, FileSystem, OpenMode, append_range, copy_to_file, create_dir_all, exists,
-    has_same_bytes, sync_name,
+    EntryKind, FileSystem, OpenMode, append_range, copy_to_file, create_dir_all, exists,
+    has_same_bytes, modes, sync_name,
 };
 use crate::segment::Segment;
 
@@ -51,9 +51,8 @@ impl<'a> Quarantine<'a> {
             }
         }
         self.add(segment, range.start, |path| {
-            // `Audience` is the set of users who may read a file. The copy must not be more widely readable than the segment.
-            let audience = Audience::of(self.fs, [segment.path(SegmentFileKind::Log)])?;
-            copy_to_file(self.fs, source, range, path, audience)
+            let original = segment.path(SegmentFileKind::Log);
+            copy_to_file(self.fs, source, range, path, Some(&original))
         })
     }
 
@@ -113,14 +112,19 @@ pub(crate) fn copy_quarantine(fs: &dyn FileSystem, current: &Path, future: &Path
     }
     // This does not create parent directories: the future log may have been deleted meanwhile, and must not be re-created.
     fs.create_dir(&to)?;
+    modes::inherit(fs, &from, &to)?;
     fs.sync_dir(future)?;
     let entries = fs.list(&from)?;
     for entry in entries.iter().filter(|entry| entry.kind == EntryKind::File) {
         let path = from.join(&entry.name);
         let file = fs.open(&path, OpenMode::Read)?;
-        // Only users who can both enter the old quarantine and read the file may read the copy.
-        let audience = Audience::of(fs, [&from, &path])?;
-        copy_to_file(fs, &*file, 0..file.len()?, &to.join(&entry.name), audience)?;
+        copy_to_file(
+            fs,
+            &*file,
+            0..file.len()?,
+            &to.join(&entry.name),
+            Some(&path),
+        )?;
     }
     fs.sync_dir(&to)
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
-use crate::io::{Audience, File, FileSystem, OpenMode, copy_to_file};
+use crate::io::{File, FileSystem, OpenMode, copy_to_file};
 use crate::segment::{BatchScan, Segment, SegmentOptions};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs};
 
@@ -55,9 +55,9 @@ pub(super) fn split(
     for part in &parts {
         let cleaned = path(part.base, FileState::Cleaned);
         // Only users who may read the old segment may read its parts.
-        let audience = Audience::of(&**fs, [segment.path(SegmentFileKind::Log)])?;
+        let original = segment.path(SegmentFileKind::Log);
         let bytes = part.start..part.end;
-        copy_to_file(&**fs, &**segment.file(), bytes, &cleaned, audience)?;
+        copy_to_file(&**fs, &**segment.file(), bytes, &cleaned, Some(&original))?;
         fs.set_modified(&cleaned, modified)?;
     }
     fs.sync_dir(dir)?;

@@ -57,7 +57,7 @@ impl Remover {
         let local = &self.local;
         let config = local.config();
         let now = local.clock().now();
-        Segment::create_cleaned(
+        let writer = Segment::create_cleaned(
             local.shared_fs(),
             &local.dir(),
             base,
@@ -65,7 +65,13 @@ impl Remover {
             preallocation(&config),
             now,
         )
-        .map_err(|e| local.record_error(e))
+        .map_err(|e| local.record_error(e))?;
+        if let Some(old) = self.published.segments().floor(base) {
+            let [old, new] =
+                [old, writer.segment()].map(|segment| segment.path(SegmentFileKind::Log));
+            crate::io::modes::inherit(local.fs(), &old, &new)?;
+        }
+        Ok(writer)
     }
 
     pub(crate) fn discard_cleaned(&self, base: Offset) -> Result<()> {

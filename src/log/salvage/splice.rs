@@ -9,8 +9,8 @@ use std::sync::Arc;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
 use crate::io::{
-    Audience, File, FileIdentity, FileSystem, OpenMode, OverlayFs, copy_to_file,
-    remove_file_if_exists, sync_name,
+    File, FileIdentity, FileSystem, OpenMode, OverlayFs, copy_to_file, remove_file_if_exists,
+    sync_name,
 };
 use crate::segment::Segment;
 use crate::sorted::SortedMap;
@@ -66,8 +66,7 @@ impl Rewrite {
             overlay.substitute(&staged, Arc::new(self))?;
         } else {
             // The new file must not be readable by more users than the old one.
-            let audience = Audience::of(fs, [&path])?;
-            copy_to_file(fs, &self, 0..self.len()?, &staged, audience)?;
+            copy_to_file(fs, &self, 0..self.len()?, &staged, Some(&path))?;
         }
         fs.set_modified(&staged, segment.modified()?)?;
         remove_index(fs, &segment)?;

@@ -14,7 +14,7 @@ use crate::format::names::{DirKind, RESTORING_DIR, SegmentFile, SegmentFileKind,
 use crate::format::{dir_limit, journal, marker, meta_properties, siblings, store_file};
 use crate::io::{
     DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, Space, SpaceOptions,
-    Spaces, borrowing_reserve, create_dir_all, read_parsed, sync_name,
+    Spaces, borrowing_reserve, modes, read_parsed, sync_name,
 };
 use crate::log::FindingKind;
 use crate::manager::context::Context;
@@ -63,7 +63,7 @@ pub(in crate::manager) fn open_dirs(
             Some(error) if options.missing_dir == MissingDir::Create || fs.stat(&path).is_ok() => {
                 Err(error.clone())
             }
-            _ => validate(fs, &path, options.missing_dir),
+            _ => validate(fs, &path, options),
         };
         match validated {
             Ok(canonical) => {
@@ -298,15 +298,21 @@ fn absolute(path: &Path) -> Result<PathBuf> {
     std::path::absolute(path).map_err(|e| Error::from_io("resolve", path, &e))
 }
 
-fn validate(fs: &dyn FileSystem, path: &Path, missing: MissingDir) -> Result<PathBuf> {
+fn validate(fs: &dyn FileSystem, path: &Path, options: &ManagerOptions) -> Result<PathBuf> {
+    let mode = if options.config.broker.follows_kafka {
+        modes::FOR_ALL
+    } else {
+        modes::FOR_GROUP
+    };
     match fs.stat(path) {
-        Err(e) if e.is_not_found() && missing == MissingDir::Create => create_dir_all(fs, path)
-            .map_err(|e| {
+        Err(e) if e.is_not_found() && options.missing_dir == MissingDir::Create => {
+            modes::create_private_dir(fs, path, mode).map_err(|e| {
                 e.context(format_args!(
                     "Failed to create data directory {}",
                     path.display()
                 ))
-            })?,
+            })?
+        }
         Err(e) if e.is_not_found() => {
             return Err(Error::new(
                 ErrorKind::LogDirNotFound,

@@ -4,6 +4,7 @@ mod adopt;
 mod catch_up;
 mod create;
 mod delete;
+mod modes;
 mod moving;
 mod placement;
 mod refresh;

@@ -11,6 +11,7 @@ use std::sync::{Arc, Weak};
 
 use super::Lifecycle;
 use super::catch_up::Move;
+use super::modes::LogModes;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_file::MOVE_LOCK;
 use crate::format::names::{MAX_NAME_BYTES, QUARANTINE_DIR, marked_dir_name};
@@ -94,7 +95,10 @@ impl Lifecycle {
         let mut moving = Move::new(log, &future);
         // Cleaning only one of the two logs would make them differ.
         let moved = self.cleaning.hold_for_move(partition, || {
-            copy_quarantine(self.context.fs(), &log.dir(), &future.dir())?;
+            let fs = self.context.fs();
+            let modes = LogModes::of(fs, log)?;
+            modes.protect(fs, &future.dir())?;
+            copy_quarantine(fs, &log.dir(), &future.dir())?;
             loop {
                 let caught_up = self.catch_up(&mut moving, &mut proceed);
                 match caught_up.and_then(|()| self.swap(&mut moving, to)) {
@@ -107,9 +111,13 @@ impl Lifecycle {
                         self.on_roll
                             .free_space(e, Need::of(&future, future.last_refusal().request))?;
                     }
-                    moved => return moved,
+                    Err(e) => return Err(e),
+                    Ok(()) => break,
                 }
             }
+            // The move is complete, and a failure leaves the log more private than it was.
+            let _ = modes.restore(fs, &log.dir());
+            Ok(())
         });
         let Err(e) = moved else {
             return Ok(Attempt::Moved);

@@ -130,10 +130,12 @@ struct View {
 
 impl View {
     fn new(manager: &Manager) -> Result<Self> {
+        // First, because it refreshes the logs of a consumer.
+        let lags = lags(manager);
         let stats = manager.stats()?;
         Ok(Self {
             cleaner: manager.cleaner_gauges(),
-            lags: lags(manager),
+            lags,
             stats,
         })
     }

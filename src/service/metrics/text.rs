@@ -99,11 +99,14 @@ impl Samples<'_> {
     }
 }
 
-/// Text between quotes, and in a HELP line.
+/// Text between quotes, and in a HELP line. The format has no escape for a control character other than the line feed, so the value
+/// itself gets `\u00NN` in its place.
 pub(crate) fn escaped(text: &str) -> String {
-    text.replace('\\', "\\\\")
-        .replace('\n', "\\n")
-        .replace('"', "\\\"")
+    let lines = text.split('\n').map(crate::log::without_controls);
+    let lines: Vec<_> = lines
+        .map(|line| line.replace('\\', "\\\\").replace('"', "\\\""))
+        .collect();
+    lines.join("\\n")
 }
 
 #[cfg(test)]
@@ -131,11 +134,11 @@ mod tests {
             text: &mut text,
             name: "x".to_owned(),
         };
-        out.add(&[("a", "q\"b\\\n"), ("b", "")], 3);
+        out.add(&[("a", "q\"b\\\n"), ("b", "\r\x1b")], 3);
         out.add(&[], u64::MAX);
         assert_eq!(
             text,
-            "x{a=\"q\\\"b\\\\\\n\",b=\"\"} 3\nx 18446744073709551615\n"
+            "x{a=\"q\\\"b\\\\\\n\",b=\"\\\\u000d\\\\u001b\"} 3\nx 18446744073709551615\n"
         );
     }
 }

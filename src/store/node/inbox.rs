@@ -1,7 +1,6 @@
 //! What reaches a handle unasked: wake-ups for its waiting calls, and warnings.
 
 use std::collections::VecDeque;
-use std::io::Write;
 use std::os::fd::RawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -167,8 +166,7 @@ impl Inbox {
         match (&self.events, self.on_warning) {
             (Some(events), _) => events.push(format!("warning\t{}\n", escape(text)), true),
             (None, Some(receive)) => receive(text),
-            // A program may have closed standard error.
-            (None, None) => _ = std::io::stderr().write_all(format!("klog: {text}\n").as_bytes()),
+            (None, None) => crate::io::print_if_ready(&format!("klog: {text}")),
         }
     }
 

@@ -31,9 +31,7 @@ use crate::format::group_notes::MemberId;
 use crate::format::store_file::OWNER_LOCK;
 use crate::io::fork::{forks, watch_forks};
 use crate::io::sync::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
-use crate::io::{
-    Deadline, FileSystem, Holder, Stopwatch, WatchedFs, changes, create_dir_unnamed, thread,
-};
+use crate::io::{Deadline, FileSystem, Holder, Stopwatch, WatchedFs, changes, modes, thread};
 use crate::manager::read_stored_limit;
 use crate::service::Patience;
 use crate::sorted::SortedMap;
@@ -113,7 +111,7 @@ impl Node {
         // The owner syncs the directory's name before it stores anything there.
         let exists = crate::io::exists(&*host.fs, &host.dir)?;
         if !exists && !options.read_only {
-            create_dir_unnamed(&*host.fs, &host.dir)?;
+            modes::create_unsynced_dir(&*host.fs, &host.dir, modes::FOR_GROUP)?;
         } else if !exists {
             let text = format!(
                 "{} does not exist, and a read-only store creates nothing; check the path",

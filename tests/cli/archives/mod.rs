@@ -1,11 +1,11 @@
 //! `klog backup` and `klog restore`. `under_load` has the seeded test of a busy store, and `recipes` the scripts of the manual.
 
+mod outputs;
 mod recipes;
 mod under_load;
 
 use std::fs;
 use std::io::Read;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -574,21 +574,6 @@ fn only_plain_files_and_folders_below_the_directory_are_accepted() {
         assert_eq!(shell.run("find new"), "new\nnew/klog.restoring\n");
         assert!(!outside.exists());
     }
-}
-
-#[test]
-fn an_archive_and_its_restore_are_as_private_as_the_source() {
-    let shell = shell();
-    shell.run("umask 022; chmod -R a+rX data; chmod 700 data/users-0; klog backup data -o a.tar; klog restore a.tar new");
-    let others = |path: &str| {
-        let found = fs::metadata(shell.path().join(path)).unwrap();
-        found.permissions().mode() & 0o077
-    };
-    assert_eq!(
-        ["a.tar", "new/users-0", "new/orders-0"].map(others),
-        [0, 0, 0o55]
-    );
-    assert_eq!(shell.run("find new/users-0 -perm -004"), "");
 }
 
 /// A log of 300 segments, which do not fit into a pipe.

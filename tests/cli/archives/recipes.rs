@@ -38,6 +38,9 @@ fn dated_files_are_pruned_only_after_a_good_backup() {
     save(&shell, "nightly", scripts("A dated file")[0]);
     shell.run("mkdir backups; for day in $(seq 10 29); do touch backups/data-202001${day}T000000Z.tar; done");
     shell.run("touch backups/data-20200130T000000Z.tar.partial; cp -a data good");
+    let running =
+        std::fs::File::create(shell.path().join("backups/data-running.tar.partial")).unwrap();
+    running.lock().unwrap();
     let count = |pattern| {
         shell
             .run(&format!("find backups -name '{pattern}'"))
@@ -48,7 +51,8 @@ fn dated_files_are_pruned_only_after_a_good_backup() {
     fails(&shell, "bash nightly", 1, "damaged");
     assert_eq!([count("*.tar"), count("*.damaged")], [20, 1]);
     shell.run("rm -r data; mv good data; bash nightly");
-    assert_eq!([count("*.tar"), count("*.partial")], [14, 0]);
+    assert_eq!([count("*.tar"), count("*.partial")], [14, 1]);
+    shell.run("test -e backups/data-running.tar.partial");
     shell.run("klog restore --check \"$(ls backups/*.tar | tail -n 1)\"");
 }
 

@@ -481,3 +481,18 @@ fn only_a_consumers_cursor_looks_for_new_records() {
         assert_eq!(cursor.next_records(99).unwrap().len(), expected);
     }
 }
+
+#[test]
+fn a_consumer_that_has_stopped_reading_sees_its_lag_grow() {
+    let home = Home::new();
+    let owner = owner(&home);
+    let consumer = consumer(&home);
+    commit_g(&consumer, 10);
+    fill(&t0(&owner), 7);
+    let appended = t0(&owner).end_offset().0 - 10;
+    assert!(appended > 0);
+    assert_eq!(
+        consumer.group_offsets(Some("g")).unwrap()[0].lag(),
+        Some(appended)
+    );
+}

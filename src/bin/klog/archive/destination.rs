@@ -6,15 +6,27 @@
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::IsTerminal;
-use std::os::fd::AsFd;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::fd::{AsFd, AsRawFd};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use klog::error::{Error, ErrorKind, Result};
 use klog::io::{FileSystem, RealFs, sync_name};
+use klog::unstable::{inherit_mode, shell_word};
 
 use crate::output::Failure;
 use crate::output::target::Target;
+
+/// The extensions of compressed files, each with its compressor.
+const COMPRESSORS: [(&str, &str); 7] = [
+    ("gz", "gzip"),
+    ("tgz", "gzip"),
+    ("zst", "zstd"),
+    ("tzst", "zstd"),
+    ("xz", "xz"),
+    ("bz2", "bzip2"),
+    ("lz4", "lz4"),
+];
 
 pub(crate) struct Destination {
     file: File,
@@ -26,7 +38,7 @@ pub(crate) struct Destination {
 
 /// A file that is written under a temporary name.
 struct Pending {
-    /// `FILE.partial`. It is locked, so two backups never write one file, and the next backup reuses what a killed one has left.
+    /// `FILE.partial`. It is locked, so two backups never write one file, and the next backup replaces what a killed one has left.
     partial: PathBuf,
     path: PathBuf,
     may_replace: bool,
@@ -42,7 +54,10 @@ impl Destination {
     ) -> std::result::Result<Self, Failure> {
         klog::unstable::check_is_local(typed)?;
         let (name, opened) = match Target::of(fs, dirs, typed)? {
-            Target::File(path) => return Ok(Self::create(path, may_replace)?),
+            Target::File(path) => {
+                check_not_compressed(typed).map_err(Failure::Usage)?;
+                return Ok(Self::create(path, may_replace)?);
+            }
             Target::Special(path) => (path.clone(), OpenOptions::new().write(true).open(path)),
             // Not `Stdout`, which searches each write for a line end.
             Target::Stdout => {
@@ -51,9 +66,9 @@ impl Destination {
             }
         };
         let file = opened.map_err(|e| Error::from_io("open", &name, &e))?;
-        if file.is_terminal() {
+        if let Some(problem) = problem_of_stream(&file) {
             let text = format!(
-                "{} is a terminal; name a file with -o, or use a pipe",
+                "{} {problem}; name a file with -o, or use a pipe",
                 name.display()
             );
             return Err(Failure::Usage(Error::invalid_argument(text)));
@@ -69,28 +84,13 @@ impl Destination {
     fn create(path: PathBuf, may_replace: bool) -> Result<Self> {
         check_is_free(&path, may_replace)?;
         let partial = path.with_added_extension("partial");
-        let failed = |e| Error::from_io("create", &partial, &e);
-        let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(false);
-        options.custom_flags(libc::O_NOFOLLOW);
-        let file = options.open(&partial).map_err(failed)?;
-        let is_locked = match file.try_lock() {
-            Ok(()) => true,
-            Err(TryLockError::WouldBlock) => false,
-            Err(TryLockError::Error(e)) => return Err(failed(e)),
-        };
-        // Another backup may have renamed the file just before it released the lock.
-        let inode = file.metadata().map_err(failed)?.ino();
-        if !is_locked || !std::fs::metadata(&partial).is_ok_and(|named| named.ino() == inode) {
-            let text = format!(
-                "another backup is writing {}; wait for it, or choose another name",
-                path.display()
-            );
-            return Err(Error::new(ErrorKind::Busy, text));
+        if is_taken(&partial) {
+            // A killed backup has left it, and others may have it open.
+            let _locked = Self::lock_partial(&partial, &path)?;
+            RealFs.remove_file(&partial)?;
         }
-        file.set_len(0).map_err(failed)?;
         Ok(Self {
-            file,
+            file: Self::lock_partial(&partial, &path)?,
             name: partial.clone(),
             pending: Some(Pending {
                 partial,
@@ -98,6 +98,31 @@ impl Destination {
                 may_replace,
             }),
         })
+    }
+
+    /// Opens and locks the file that becomes `path`. A new one is for its user alone.
+    fn lock_partial(partial: &Path, path: &Path) -> Result<File> {
+        let failed = |e| Error::from_io("create", partial, &e);
+        let mut options = OpenOptions::new();
+        options.write(true).create(true).truncate(false);
+        options.mode(0o600).custom_flags(libc::O_NOFOLLOW);
+        let file = options.open(partial).map_err(failed)?;
+        let is_locked = match file.try_lock() {
+            Ok(()) => true,
+            Err(TryLockError::WouldBlock) => false,
+            Err(TryLockError::Error(e)) => return Err(failed(e)),
+        };
+        // Another backup may have renamed the file just before it released the lock.
+        let inode = file.metadata().map_err(failed)?.ino();
+        if !is_locked || !std::fs::metadata(partial).is_ok_and(|named| named.ino() == inode) {
+            let text = format!(
+                "another backup is writing {}; wait for it, or choose another name",
+                path.display()
+            );
+            return Err(Error::new(ErrorKind::Busy, text));
+        }
+        file.set_len(0).map_err(failed)?;
+        Ok(file)
     }
 
     pub(crate) fn file(&self) -> &File {
@@ -108,15 +133,11 @@ impl Destination {
         &self.name
     }
 
-    /// The file that this command has created.
-    pub(crate) fn partial_file(&self) -> Option<&Path> {
-        self.pending.as_ref().map(|pending| &*pending.partial)
-    }
-
     /// Makes a complete archive durable, and returns the name of its file. That of a damaged source replaces no file.
     pub(crate) fn finish(&mut self, is_damaged: bool) -> Result<Option<PathBuf>> {
-        // A pipe cannot be synced, but standard output may be a file.
-        if self.file.metadata().is_ok_and(|found| found.is_file()) {
+        // A pipe cannot be synced, but a stream may be a file or a disk.
+        let kind = self.file.metadata().map(|found| found.file_type());
+        if kind.is_ok_and(|kind| kind.is_file() || kind.is_block_device()) {
             let synced = self.file.sync_all();
             synced.map_err(|e| Error::from_sync(&self.name, &e))?;
         }
@@ -127,6 +148,7 @@ impl Destination {
             unused_name(&pending.path.with_added_extension("damaged"))
         } else {
             check_is_free(&pending.path, pending.may_replace)?;
+            inherit_mode(&RealFs, &pending.path, &pending.partial)?;
             pending.path.clone()
         };
         RealFs.rename(&pending.partial, &path)?;
@@ -138,10 +160,44 @@ impl Destination {
 
 impl Drop for Destination {
     fn drop(&mut self) {
-        if let Some(partial) = self.partial_file() {
-            let _ = RealFs.remove_file(partial);
+        if let Some(pending) = &self.pending {
+            let _ = RealFs.remove_file(&pending.partial);
         }
     }
+}
+
+fn check_not_compressed(name: &Path) -> Result<()> {
+    let extension = name.extension().unwrap_or_default();
+    match COMPRESSORS
+        .iter()
+        .find(|(known, _)| extension.eq_ignore_ascii_case(known))
+    {
+        None => Ok(()),
+        Some((_, compressor)) => Err(Error::invalid_argument(format!(
+            "an archive is not compressed; name it FILE.tar, or run `(umask 077; set -o pipefail; klog backup DIR -o - | {compressor} > {})`",
+            shell_word(name)
+        ))),
+    }
+}
+
+/// Says why a stream would not deliver an intact archive.
+fn problem_of_stream(stream: &File) -> Option<&'static str> {
+    if stream.is_terminal() {
+        return Some("is a terminal");
+    }
+    let found = stream.metadata().ok()?;
+    let is_same = |other: std::io::Result<std::fs::Metadata>| {
+        other.is_ok_and(|other| (other.dev(), other.ino()) == (found.dev(), found.ino()))
+    };
+    if is_same(std::fs::metadata("/dev/null")) {
+        // Rust's runtime opens it for reading and writing in place of a closed descriptor. A shell opens it only for writing.
+        // SAFETY: the descriptor is open, and the call only reads its flags.
+        let flags = unsafe { libc::fcntl(stream.as_raw_fd(), libc::F_GETFL) };
+        return (flags & libc::O_ACCMODE == libc::O_RDWR).then_some("is closed");
+    }
+    let errors = std::io::stderr().as_fd().try_clone_to_owned();
+    is_same(errors.and_then(|errors| File::from(errors).metadata()))
+        .then_some("is also standard error, so a warning would corrupt the archive")
 }
 
 fn is_taken(path: &Path) -> bool {

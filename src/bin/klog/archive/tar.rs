@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
 use klog::error::{Error, ErrorKind, Result};
-use klog::io::{EntryKind, Permissions};
+use klog::io::EntryKind;
 use klog::types::TimestampMs;
 use klog::unstable::{EntryHeader, EntrySink};
 use tar::{Archive, Builder, EntryType, Header};
@@ -76,9 +76,12 @@ fn header_blocks(entry: &EntryHeader) -> std::io::Result<Vec<u8>> {
         _ => EntryType::Regular,
     });
     header.set_size(entry.len);
-    header.set_mode(entry.permissions.mode);
+    header.set_mode(match entry.kind {
+        EntryKind::Dir => 0o700,
+        _ => 0o600,
+    });
     header.set_uid(0);
-    header.set_gid(entry.permissions.group.into());
+    header.set_gid(0);
     header.set_mtime(u64::try_from(entry.modified.0 / 1000).unwrap_or(0));
     let mut builder = Builder::new(Vec::new());
     builder.append_data(&mut header, &entry.path, std::io::empty())?;
@@ -122,10 +125,6 @@ fn decode(header: &Header, long_path: Option<Vec<u8>>) -> std::io::Result<EntryH
             _ => EntryKind::Other,
         },
         len: header.entry_size()?,
-        permissions: Permissions {
-            mode: header.mode()?,
-            group: u32::try_from(header.gid()?).unwrap_or(u32::MAX),
-        },
         modified: TimestampMs(seconds.saturating_mul(1000)),
     })
 }

@@ -16,7 +16,7 @@ pub(crate) struct ConnectArgs {
     /// Read librdkafka properties from this file, one KEY=VALUE per line, or a Java client's properties.
     #[arg(long, short = 'F', value_name = "FILE")]
     pub(crate) client_config: Vec<PathBuf>,
-    /// Set a librdkafka property. Other users can see command lines, so keep passwords in a file.
+    /// Set a librdkafka property. A password leaves the process's arguments at its start; a file keeps it out of the shell's history too.
     #[arg(long, short = 'X', value_name = "KEY=VALUE")]
     pub(crate) client_property: Vec<String>,
     /// Give up when the cluster makes no progress for this long; with --follow, reconnect.

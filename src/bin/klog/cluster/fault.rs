@@ -99,7 +99,7 @@ impl Fault {
             ),
             Code::BadMessage | Code::BadCompression | Code::NotImplemented => (
                 ErrorKind::CorruptMessage,
-                "check the broker's log with `klog verify`",
+                "if a batch is over 100 MB uncompressed, raise -X receive.message.max.bytes; otherwise check the broker's log with `klog verify`",
             ),
             Code::TransactionalIdAuthorizationFailed
             | Code::UnsupportedFeature

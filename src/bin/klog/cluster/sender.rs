@@ -18,12 +18,12 @@ use rdkafka::producer::{
 };
 use rdkafka::{ClientContext, TopicPartitionList};
 
-use super::signals;
 use crate::cluster::fault::{Fault, Outcome, SLOW_LINK, Stopwatch, code_of, fatal};
 use crate::cluster::native::{TopicIds, commit_in_transaction, topic_ids};
 use crate::cluster::offset_map::{Run, add_record};
 use crate::cluster::ranges::RangeSet;
 use crate::cluster::settings::{Observer, Settings};
+use crate::signals;
 
 /// rdkafka's own `flush` waits in steps of 100 ms, which would dominate a small transaction.
 const STEP: Duration = Duration::from_millis(2);

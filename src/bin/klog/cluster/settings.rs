@@ -15,6 +15,7 @@ use rdkafka::{ClientConfig, ClientContext};
 
 use super::args::ConnectArgs;
 use super::java::{self, Translation};
+use super::secrets::{self, is_secret};
 
 /// Properties that the guarantees depend on.
 const RESERVED: [&str; 10] = [
@@ -107,18 +108,30 @@ impl Settings {
             timeout: args.timeout,
             advertised: RefCell::default(),
         };
+        let pairs = secrets::hide(&args.client_property)?;
         let mut entries = Vec::new();
         for path in &args.client_config {
             entries.extend(Entry::of_file(path)?);
         }
-        let pairs = args.client_property.iter();
-        entries.extend(pairs.map(|pair| Entry::new("-X".to_owned(), pair)));
+        entries.extend(pairs.iter().map(|pair| Entry::new("-X".to_owned(), pair)));
         entries.extend(
             args.bootstrap_server.iter().map(|servers| {
                 Entry::new("-b".to_owned(), &format!("bootstrap.servers={servers}"))
             }),
         );
         settings.set_all(&entries)?;
+        let is_security = |key: &&String| {
+            key.starts_with("sasl.") || key.starts_with("ssl.") || key.contains(".ssl.")
+        };
+        if settings.get("security.protocol").is_none()
+            && let Some(key) = settings.properties.keys().find(is_security)
+        {
+            let text = format!(
+                "{key} is set without security.protocol, so the connection would be in plaintext; set it to SASL_SSL, SSL, \
+                 SASL_PLAINTEXT or PLAINTEXT"
+            );
+            return Err(Error::new(ErrorKind::InvalidConfig, text));
+        }
         // librdkafka would read an empty host as localhost.
         if settings
             .servers()
@@ -219,17 +232,6 @@ impl Settings {
     }
 
     pub(crate) fn observer(&self) -> Observer {
-        let is_secret = |key: &str| {
-            [
-                "password",
-                "secret",
-                "passphrase",
-                "key.pem",
-                "oauthbearer.config",
-            ]
-            .iter()
-            .any(|part| key.contains(part))
-        };
         let secrets = self
             .properties
             .iter()

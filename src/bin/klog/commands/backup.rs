@@ -23,7 +23,7 @@ Examples:
 /// Write log directories or a store to one archive file. Their owner may be running.
 ///
 /// The archive is a plain tar file, which `klog restore` reads. It has every record that was acknowledged before the command
-/// started, and depends on no earlier backup. The file appears only when it is complete.
+/// started, and depends on no earlier backup. The file appears only when it is complete, and only its user can read it.
 ///
 /// If the source is corrupt or has lost data, the archive is written as FILE.damaged and the exit status is 1. Segments that
 /// the owner deletes meanwhile keep their disk space until they are written.
@@ -39,6 +39,9 @@ pub(crate) struct BackupArgs {
     /// Replace FILE if it exists.
     #[arg(long)]
     force: bool,
+    /// Exit with 0 even if a running broker had a transaction in progress, of which the archive may have only a part.
+    #[arg(long)]
+    allow_transactions: bool,
     /// The configuration.
     #[command(flatten)]
     config: ConfigArgs,
@@ -55,9 +58,7 @@ impl Verb for BackupArgs {
         let (fs, dirs) = (memory::files(), split_all(&self.dirs));
         let mut destination = Destination::open(&*fs, &dirs, &self.output, self.force)?;
         let capture = progress::show("opening the logs", || Capture::take(&fs, &dirs, &config))?;
-        if let Some(partial) = destination.partial_file() {
-            capture.restrict(&*fs, partial)?;
-        }
+        let transactions = capture.transactions();
 
         let bar = progress::bytes("archiving", Some(capture.bytes()));
         let mut writer = TarWriter::new(bar.wrap_write(destination.file()), destination.name());
@@ -66,9 +67,19 @@ impl Verb for BackupArgs {
         let written = destination.finish(summary.is_damaged())?;
         bar.finish_and_clear();
 
-        let code = tell(&summary.findings);
+        let mut code = tell(&summary.findings);
         if written.is_some() {
             print_summary("archived", &summary)?;
+        }
+        if !self.allow_transactions
+            && let Some((partition, producer)) = transactions.first()
+        {
+            eprintln!(
+                "klog: the archive is written, but may have half a transaction: that of producer {producer} was in progress in \
+                 {partition}; stop the transactional producers or the broker and repeat the backup, or accept this with \
+                 --allow-transactions"
+            );
+            code = ExitCode::FAILURE;
         }
         if !summary.is_damaged() {
             return Ok(code);

@@ -12,7 +12,7 @@ use klog::io::{FileSystem, RealFs};
 use klog::log::{AppendOptions, Log};
 use klog::manager::{Manager, Pass};
 use klog::store::admin;
-use klog::unstable::{OrderBy, SortedSet, home_topic, is_dead_letter_queue};
+use klog::unstable::{OrderBy, SortedSet, home_topic, is_dead_letter_queue, may_hold_key};
 use klog::{Erased, TopicPartition};
 
 use crate::options::args::TopicArgs;
@@ -37,7 +37,7 @@ Examples:
 /// Print a plan to erase the records with one key from the disk; --apply carries it out.
 ///
 /// Rewrites the segments that hold the key, whatever the cleanup.policy is. Other records keep their offsets. In a store
-/// it includes the topic's dead letters and scheduled sends. Replicas, backups and quarantine directories are not reached.
+/// it includes the topic's dead letters and scheduled sends. Replicas and backups are not reached. It fails while a quarantine may hold the key.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct EraseArgs {
@@ -112,20 +112,21 @@ fn erase(args: &EraseArgs) -> Exit {
             }
         }
         notes.push(
-            "erasing does not reach replicas, backups, the quarantine of a repair, consumers, or blocks that the file \
-             system has freed"
+            "erasing does not reach replicas, backups, consumers, or blocks that the file system has freed"
                 .to_owned(),
         );
         if logs.iter().any(|log| log.config().tiered) {
             notes.push("warning: the segments in remote storage are not erased".to_owned());
         }
-        let copies = copies(&run, &logs).into_iter();
-        notes.extend(copies.map(|path| {
-            format!(
-                "warning: {} may hold the key, and is not erased",
-                path.display()
-            )
-        }));
+        for path in copies(&run, &logs) {
+            if may_hold_key(&RealFs, &path, &key)? {
+                let text = format!(
+                    "{} may hold the key, and cannot be erased; remove it",
+                    path.display()
+                );
+                lines.push(Err(Error::new(klog::ErrorKind::CorruptState, text)));
+            }
+        }
         Ok(lines)
     })
 }
@@ -328,8 +329,8 @@ fn erase_from(
     lines
 }
 
-/// The paths in and beside the log directories that hold other copies of these logs' records: quarantines, rejected journals,
-/// and stray and future logs.
+/// The paths in and beside the log directories that hold other copies of these logs' records: the quarantines of repairs,
+/// rejected journals, and stray and future logs.
 fn copies(run: &Invocation<'_>, logs: &[Arc<Log>]) -> Vec<PathBuf> {
     let list = |dir: PathBuf| {
         let entries = RealFs.list(&dir).unwrap_or_default().into_iter();
@@ -341,10 +342,7 @@ fn copies(run: &Invocation<'_>, logs: &[Arc<Log>]) -> Vec<PathBuf> {
         })
     };
     let names: SortedSet<_> = logs.iter().map(|log| log.partition().to_string()).collect();
-    let mut found: Vec<_> = logs
-        .iter()
-        .map(|log| log.dir().join("klog-quarantine"))
-        .collect();
+    let mut found = Vec::new();
     for dir in run
         .selection
         .dirs

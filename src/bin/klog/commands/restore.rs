@@ -117,8 +117,9 @@ fn open(path: &Path) -> std::result::Result<(Box<dyn Read>, Option<u64>), Failur
     let metadata = file.metadata().map_err(failed)?;
     if metadata.is_dir() {
         return Err(usage(format!(
-            "{0} is a directory, not an archive; to restore a backup of `klog copy`, run `klog copy {0} NEW_DIR`",
-            path.display()
+            "{} is a directory, not an archive; to restore a backup of `klog copy`, run `klog copy {} NEW_DIR`",
+            path.display(),
+            klog::unstable::shell_word(path)
         )));
     }
     let len = metadata.is_file().then_some(metadata.len());

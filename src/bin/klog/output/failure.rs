@@ -18,6 +18,21 @@ impl From<Error> for Failure {
     }
 }
 
+/// Prints the failure of a command, and returns its exit status.
+pub(crate) fn report(outcome: Exit) -> ExitCode {
+    match outcome {
+        Ok(code) => code,
+        Err(Failure::Usage(e)) => {
+            eprintln!("klog: {e}");
+            ExitCode::from(2)
+        }
+        Err(Failure::Error(e)) => {
+            eprintln!("klog: {}: {e}", e.kind());
+            ExitCode::FAILURE
+        }
+    }
+}
+
 /// Ends a command successfully when its reader has closed the pipe. Only for commands that do nothing but print, and whose
 /// output has no bound; the others write to `terminal::stdout`.
 pub(crate) fn until_pipe_closes(outcome: Exit) -> Exit {

@@ -14,5 +14,5 @@ pub(crate) mod verdict;
 pub(crate) mod warnings;
 
 pub(crate) use columns::{write_columns, write_fitted};
-pub(crate) use failure::{Exit, Failure, output_error, until_pipe_closes};
+pub(crate) use failure::{Exit, Failure, output_error, report, until_pipe_closes};
 pub(crate) use findings::{tell, tell_done};

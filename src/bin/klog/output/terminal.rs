@@ -4,7 +4,8 @@
 //! meaning.
 
 use std::io::{ErrorKind, Result, StdoutLock, Write};
-use std::path::Path;
+
+pub(crate) use klog::unstable::shell_word;
 
 /// Replaces the standard macro throughout the command.
 macro_rules! eprintln {
@@ -99,18 +100,6 @@ pub(crate) fn warn_once(subject: &str, text: std::fmt::Arguments<'_>) {
         warned.push(subject.to_owned());
         eprintln!("klog: warning: {text}");
     }
-}
-
-/// A path as one argument of a printed command, which users paste into a shell.
-pub(crate) fn shell_word(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    let not_an_option = if text.starts_with('-') { "./" } else { "" };
-    let text = format!("{not_an_option}{text}");
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+:,@".contains(c);
-    if text.chars().all(is_plain) {
-        return text;
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// The end of a printed command: a topic and its `options`. A topic that looks like an option must follow `--`.

@@ -1,4 +1,6 @@
 //! Standard input with a deadline, so that `klog append` can write a batch while a pipe is idle.
+//!
+//! After a signal nothing more is read. What was read is still returned, and then an error, because the last line may be incomplete.
 
 use std::io::{BufRead, Cursor, ErrorKind, Read, Result};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
@@ -6,10 +8,14 @@ use std::time::Duration;
 
 use klog::io::{Clock, SystemClock};
 
+use crate::signals;
+
 const CHUNK_BYTES: usize = 64 << 10;
 /// Input is short if it ends within this time and this size.
 const SHORT_MS: i64 = 500;
 const SHORT_BYTES: usize = 8 << 20;
+/// How often an idle input is checked for a signal.
+const SIGNAL_POLL_MS: i32 = 100;
 
 pub(crate) struct Input {
     /// On the monotonic clock, in ms. A read that would wait beyond it fails with `TimedOut`, and may be repeated.
@@ -24,7 +30,7 @@ impl Input {
         let (sender, chunks) = sync_channel(2);
         std::thread::Builder::new().spawn(move || {
             let mut buffer = vec![0; CHUNK_BYTES];
-            loop {
+            while wait_for_input() {
                 let chunk = match std::io::stdin().read(&mut buffer) {
                     Ok(0) => return,
                     Err(e) if e.kind() == ErrorKind::Interrupted => continue,
@@ -56,6 +62,20 @@ impl Input {
     }
 }
 
+/// Waits until a read of standard input would not block. Returns false after a signal.
+fn wait_for_input() -> bool {
+    let mut input = libc::pollfd {
+        fd: libc::STDIN_FILENO,
+        events: libc::POLLIN,
+        revents: 0,
+    };
+    while input.revents == 0 && !signals::is_pending() {
+        // SAFETY: `input` is one valid entry.
+        unsafe { libc::poll(&raw mut input, 1, SIGNAL_POLL_MS) };
+    }
+    !signals::is_pending()
+}
+
 fn time_until(deadline: i64) -> Duration {
     let left = deadline - SystemClock.monotonic().0;
     Duration::from_millis(left.try_into().unwrap_or(0))
@@ -68,6 +88,9 @@ impl BufRead for Input {
             match self.chunks.recv_timeout(timeout) {
                 Ok(chunk) => self.chunk = Cursor::new(chunk?),
                 Err(RecvTimeoutError::Timeout) => return Err(ErrorKind::TimedOut.into()),
+                Err(RecvTimeoutError::Disconnected) if signals::is_pending() => {
+                    return Err(ErrorKind::Other.into());
+                }
                 Err(RecvTimeoutError::Disconnected) => {}
             }
         }

@@ -99,7 +99,9 @@ impl Feeder<'_, '_> {
             let room = (LINE_BYTES_MAX + 1).saturating_sub(line.len() as u64);
             match input.take(room).read_until(b'\n', line) {
                 Err(e) if e.kind() == std::io::ErrorKind::TimedOut => self.flush()?,
-                read => return read.map(drop).map_err(|e| input_error(&e)),
+                // The lines before the error are whole, and cannot be read again.
+                Err(e) => return self.flush().and(Err(input_error(&e))),
+                Ok(_) => return Ok(()),
             }
         }
     }

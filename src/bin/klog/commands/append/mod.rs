@@ -21,10 +21,10 @@ use klog::types::TopicPartition;
 
 use crate::options::config_args;
 use crate::output::warnings::{Topics, Warnings};
-use crate::output::{Exit, Failure, output_error, tell_done};
+use crate::output::{Exit, Failure, output_error, report, tell_done};
 use crate::records::Format;
 use crate::verb::{Loads, Verb};
-use crate::{memory, select, store};
+use crate::{memory, select, signals, store};
 use args::AppendArgs;
 use input::Input;
 use targets::Targets;
@@ -39,7 +39,12 @@ impl Verb for AppendArgs {
     }
 
     fn run(&self) -> Exit {
-        append(self)
+        signals::install()?;
+        // The signal ends the process, so what was stored is said first.
+        signals::deferred(|| match append(self) {
+            outcome if signals::is_pending() => Ok(report(outcome)),
+            outcome => outcome,
+        })
     }
 }
 
@@ -191,7 +196,7 @@ fn to_logs(
         memory::lift();
         while_syncing(&manager, || match format {
             Format::Raw => writers[0]
-                .take_raw(&mut std::io::stdin().lock())
+                .take_raw(&mut open_input()?)
                 .map_err(|e| e.context(writers[0].done.sentence())),
             format => lines::feed(open_input()?, &mut writers, &format, args.batch_bytes),
         })?;
@@ -248,6 +253,9 @@ fn open_input() -> Result<Input> {
 }
 
 fn input_error(error: &std::io::Error) -> Error {
+    if signals::is_pending() {
+        return Error::new(ErrorKind::Cancelled, "a signal has stopped the input");
+    }
     Error::new(
         ErrorKind::KafkaStorage,
         format!("cannot read standard input: {error}"),

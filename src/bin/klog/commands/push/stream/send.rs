@@ -10,9 +10,9 @@ use super::{Stream, identify};
 use crate::cluster::fault::Outcome;
 use crate::cluster::fingerprint::committed_cursor;
 use crate::cluster::sender::Sender;
-use crate::cluster::signals;
 use crate::cluster::tombstones;
 use crate::commands::push::refusal::{Skipped, Suspect, foresee};
+use crate::signals;
 
 const RECORDS_AT_ONCE: usize = 1000;
 /// What a record counts for besides its key, value and headers.

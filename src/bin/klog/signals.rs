@@ -1,12 +1,12 @@
-//! SIGTERM and SIGINT. They end the process at once, except during a transaction, which would block `read_committed`
-//! consumers until its timeout.
+//! SIGTERM, SIGINT and SIGHUP. They end the process at once, except where that would lose input that was read, or leave a transaction
+//! that blocks `read_committed` consumers until its timeout.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, LazyLock};
 
 use klog::error::{Error, ErrorKind, Result};
-use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::{flag, low_level};
 
 /// Whether a signal has its default effect.
@@ -21,10 +21,26 @@ pub(crate) fn install() -> Result<()> {
         // A second signal does not wait.
         flag::register(signal, Arc::clone(&IS_DEADLY)).map(drop)
     };
-    [SIGTERM, SIGINT]
+    [SIGTERM, SIGINT, SIGHUP]
         .into_iter()
+        .filter(|signal| !is_ignored(*signal))
         .try_for_each(install)
         .map_err(|e| Error::new(ErrorKind::Limit, format!("cannot handle signals: {e}")))
+}
+
+/// Whether the parent has told this process to ignore a signal, as `nohup` does.
+fn is_ignored(signal: i32) -> bool {
+    // SAFETY: zero is a value of every field.
+    let mut action: libc::sigaction = unsafe { std::mem::zeroed() };
+    // SAFETY: without a new action, the call only writes the present one.
+    unsafe { libc::sigaction(signal, std::ptr::null(), &raw mut action) };
+    action.sa_sigaction == libc::SIG_IGN
+}
+
+/// Makes a write beyond the limit on file sizes fail with an error, instead of ending the process.
+pub(crate) fn ignore_file_size_limit() {
+    // SAFETY: ignoring a signal runs no code.
+    unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
 }
 
 /// Runs `work`. A signal that arrives meanwhile ends the process afterwards.

@@ -1,0 +1,55 @@
+//! Carries the permissions of a log over to its copy in another directory.
+
+use std::path::Path;
+
+use crate::error::Result;
+use crate::format::names::{SegmentFile, SegmentFileKind};
+use crate::io::{FileSystem, Permissions, modes};
+use crate::log::Log;
+
+/// Those of a log's folder, and what all its segments allow. `None` on a file system without permissions.
+pub(super) struct LogModes(Option<(Permissions, Permissions)>);
+
+impl LogModes {
+    pub(super) fn of(fs: &dyn FileSystem, log: &Log) -> Result<Self> {
+        let Some(folder) = fs.permissions(&log.dir())? else {
+            return Ok(Self(None));
+        };
+        let mut files: Option<Permissions> = None;
+        for segment in log.segments().iter() {
+            match fs.permissions(&segment.path(SegmentFileKind::Log)) {
+                Ok(Some(found)) => files.get_or_insert(found).mode &= found.mode,
+                // Retention may be running.
+                Err(e) if !e.is_not_found() => return Err(e),
+                _ => {}
+            }
+        }
+        Ok(Self(files.map(|files| (folder, files))))
+    }
+
+    /// Closes the folder `copy` to those who cannot read the log, because its files get the modes of the umask at first.
+    pub(super) fn protect(&self, fs: &dyn FileSystem, copy: &Path) -> Result<()> {
+        let Some((mut folder, files)) = self.0 else {
+            return Ok(());
+        };
+        for (read, class) in [(0o040, 0o070), (0o004, 0o007)] {
+            if files.mode & read == 0 {
+                folder.mode &= !class;
+            }
+        }
+        modes::apply(fs, folder, copy)
+    }
+
+    /// Gives the complete `copy` the modes of the log.
+    pub(super) fn restore(&self, fs: &dyn FileSystem, copy: &Path) -> Result<()> {
+        let Some((folder, files)) = self.0 else {
+            return Ok(());
+        };
+        for entry in fs.list(copy)? {
+            if SegmentFile::parse(&entry.name).is_some() {
+                modes::apply(fs, files, &copy.join(entry.name))?;
+            }
+        }
+        modes::apply(fs, folder, copy)
+    }
+}
