@@ -166,7 +166,7 @@ func compare(t *testing.T, manager *klog.Manager, logs map[string]*expectation) 
 		if err != nil || info.LogStartOffset != expected.start || info.LogEndOffset != expected.end {
 			t.Errorf("%s: %+v, %v", entry, info, err)
 		}
-		cursor, err := log.Cursor(info.LogStartOffset, &klog.ReadOptions{Control: true})
+		cursor, err := log.Cursor(info.LogStartOffset, &klog.ReadOptions{Isolation: klog.LogEnd, Control: true})
 		if err != nil {
 			t.Fatal(err)
 		}

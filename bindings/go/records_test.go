@@ -103,7 +103,7 @@ func TestACursorTellsOfBatches(t *testing.T) {
 		}
 		records := make([]klog.Record, 1+i%4)
 		for n := range records {
-			records[n] = klog.Record{Value: make([]byte, 30000), Timestamp: time.UnixMilli(int64(1000*i + n))}
+			records[n] = klog.Record{Value: make([]byte, 30000), Timestamp: time.UnixMilli(int64(1000*(i+1) + n))}
 		}
 		must[klog.AppendResult](t)(log.Append(records, &opts))
 	}
@@ -246,8 +246,8 @@ func TestAppendOptionsHold(t *testing.T) {
 		}
 		return n
 	}
-	if all, committed, control := count(nil), count(&klog.ReadOptions{Isolation: klog.Committed}),
-		count(&klog.ReadOptions{Control: true}); all != 3 || committed != 2 || control != 4 {
+	if all, committed, control := count(&klog.ReadOptions{Isolation: klog.LogEnd}), count(&klog.ReadOptions{Isolation: klog.Committed}),
+		count(&klog.ReadOptions{Isolation: klog.LogEnd, Control: true}); all != 3 || committed != 2 || control != 4 {
 		t.Error(all, committed, control)
 	}
 	empty := must[klog.AppendResult](t)(log.Append(nil, nil))

@@ -325,7 +325,7 @@ klog_status klog_read(klog_log log, int64_t start_offset, const klog_read_option
 #define KLOG_READ_HAS_EPOCH 16
 #define KLOG_READ_UNCHECKED 32
 #define KLOG_READF_FIRST_INCOMPLETE 1
-#define KLOG_ISOLATION_LOG_END 0
+#define KLOG_ISOLATION_LOG_END 3
 #define KLOG_ISOLATION_HIGH_WATERMARK 1
 #define KLOG_ISOLATION_TXN_COMMITTED 2
 typedef struct {
