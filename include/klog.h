@@ -3717,9 +3717,10 @@ klog_status klog_cursor_open(klog_log log,
  * Returns up to min(cap, max_records) records. Their keys, values and headers are valid until the next call on the
  * cursor. out->records is the number of records, and out->next_offset the cursor's new position.
  *
- * At the end of the readable data, returns KLOG_ERR_END if timeout_ms is 0. Otherwise it waits for opts->min_bytes;
- * when the timeout expires it returns the available records, or KLOG_ERR_TIMED_OUT if there are none. out is written
- * in all these cases. A wait can also end with KLOG_ERR_CANCELLED or KLOG_ERR_CLOSED. The cursor keeps its position.
+ * At the end of the readable data, returns KLOG_ERR_END if timeout_ms is 0, or KLOG_ERR_WOULD_BLOCK if an open
+ * transaction stops the default isolation there. Otherwise it waits for opts->min_bytes; when the timeout expires it
+ * returns the available records, or KLOG_ERR_TIMED_OUT if there are none. out is written in all these cases. A wait
+ * can also end with KLOG_ERR_CANCELLED or KLOG_ERR_CLOSED. The cursor keeps its position.
  *
  * Checksums are verified. Corruption is reported once, after the records that precede it, and the next call resumes
  * after it.
@@ -3805,8 +3806,8 @@ klog_status klog_cursor_skipped(klog_cursor cursor,
 /**
  * Returns the record at offset or, with KLOG_OFFSET_LAST, the last record, without waiting. It is valid until the next
  * call on the cursor, which continues after it. Returns KLOG_ERR_END at the log end, and if the record was compacted
- * away or is hidden by the cursor's options. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log. A record in the same
- * batch as the last one needs no I/O.
+ * away or is hidden by the cursor's options. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log, and
+ * KLOG_ERR_WOULD_BLOCK as klog_get does. A record in the same batch as the last one needs no I/O.
  *
  * Thread class T1 (one thread at a time), cost class C2 (page cache I/O). record is required; err is nullable.
  */
@@ -3854,8 +3855,8 @@ klog_status klog_cursor_resume(klog_log log,
  *
  * Returns KLOG_ERR_END at the log end, and if the record was compacted away, is a control record or is hidden by the
  * isolation. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log. With the default isolation, returns
- * KLOG_ERR_WOULD_BLOCK from the first offset of an open transaction on, and for the last record. *needed receives the buffer size that the record
- * needs; if cap is less, returns KLOG_ERR_BUFFER_TOO_SMALL.
+ * KLOG_ERR_WOULD_BLOCK from the first offset of an open transaction on, and for the last record. *needed receives the
+ * buffer size that the record needs; if cap is less, returns KLOG_ERR_BUFFER_TOO_SMALL.
  *
  * The manager keeps the batches of its last 16 gets, up to 8 MiB, so another get from one of them needs no I/O.
  *
@@ -6076,7 +6077,7 @@ const char *klog_kafka_error_name(int32_t kafka_code);
 #define KLOG_ERR_CANCELLED 21
 
 /**
- * The call cannot complete without blocking.
+ * The call cannot complete without blocking, or an open transaction stops a reader that does not wait.
  */
 #define KLOG_ERR_WOULD_BLOCK 22
 

@@ -12,9 +12,13 @@ pub use crate::format::manifest::LostSegment;
 pub use crate::format::store_file::{DeletedTopics, Identity, StoreFile};
 pub use crate::io::host::free_inodes;
 pub use crate::io::modes::inherit as inherit_mode;
+pub use crate::io::process::{
+    has_unread_output, ignore_file_size_signal, is_null_device, is_output_broken,
+    is_signal_ignored, wait_for_input, was_closed,
+};
 pub use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 pub use crate::log::shell_word;
-pub use crate::manager::{check_mounted, lost_logs};
+pub use crate::manager::{check_all_named, check_mounted, lost_logs};
 pub use crate::service::tail::start_of_tail;
 pub use crate::sorted::{OrderBy, SortedMap, SortedSet};
 pub use crate::store::for_command::{

@@ -377,7 +377,7 @@ pub extern "C" fn klog_encode_packed(
         with_builder(|builder| {
             while let Some(record) = reader.next_record()? {
                 let timestamp = match record.timestamp {
-                    TimestampMs(TIMESTAMP_NOW) => now,
+                    TimestampMs(0 | TIMESTAMP_NOW) => now,
                     given => given,
                 };
                 builder.push(timestamp, record.key, record.value, record.headers)?;

@@ -405,7 +405,7 @@ pub const KLOG_ERR_READ_ONLY: i32 = 17;
 pub const KLOG_ERR_TIMED_OUT: i32 = 20;
 /// The caller's cancel token fired.
 pub const KLOG_ERR_CANCELLED: i32 = 21;
-/// The call cannot complete without blocking.
+/// The call cannot complete without blocking, or an open transaction stops a reader that does not wait.
 pub const KLOG_ERR_WOULD_BLOCK: i32 = 22;
 /// A bounded queue is full.
 pub const KLOG_ERR_QUEUE_FULL: i32 = 23;

@@ -111,9 +111,10 @@ pub(super) fn open_cursor(
 /// Returns up to min(cap, max_records) records. Their keys, values and headers are valid until the next call on the
 /// cursor. out->records is the number of records, and out->next_offset the cursor's new position.
 ///
-/// At the end of the readable data, returns KLOG_ERR_END if timeout_ms is 0. Otherwise it waits for opts->min_bytes;
-/// when the timeout expires it returns the available records, or KLOG_ERR_TIMED_OUT if there are none. out is written
-/// in all these cases. A wait can also end with KLOG_ERR_CANCELLED or KLOG_ERR_CLOSED. The cursor keeps its position.
+/// At the end of the readable data, returns KLOG_ERR_END if timeout_ms is 0, or KLOG_ERR_WOULD_BLOCK if an open
+/// transaction stops the default isolation there. Otherwise it waits for opts->min_bytes; when the timeout expires it
+/// returns the available records, or KLOG_ERR_TIMED_OUT if there are none. out is written in all these cases. A wait
+/// can also end with KLOG_ERR_CANCELLED or KLOG_ERR_CLOSED. The cursor keeps its position.
 ///
 /// Checksums are verified. Corruption is reported once, after the records that precede it, and the next call resumes
 /// after it.
@@ -495,8 +496,8 @@ pub extern "C" fn klog_cursor_skipped(
 
 /// Returns the record at offset or, with KLOG_OFFSET_LAST, the last record, without waiting. It is valid until the next
 /// call on the cursor, which continues after it. Returns KLOG_ERR_END at the log end, and if the record was compacted
-/// away or is hidden by the cursor's options. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log. A record in the same
-/// batch as the last one needs no I/O.
+/// away or is hidden by the cursor's options. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log, and
+/// KLOG_ERR_WOULD_BLOCK as klog_get does. A record in the same batch as the last one needs no I/O.
 ///
 /// Thread class T1 (one thread at a time), cost class C2 (page cache I/O). record is required; err is nullable.
 #[unsafe(no_mangle)]
@@ -531,11 +532,7 @@ pub(super) fn record_at(cursor: &mut Cursor, offset: i64) -> Result<Record<'_>> 
     }
     if offset == KLOG_OFFSET_LAST && cursor.isolation() == Isolation::Decided {
         // The last record may follow an open transaction.
-        let log = cursor.log();
-        let (end, watermarks) = log.ends();
-        if watermarks.decided_offset(end.offset) < end.offset {
-            return Err(log.open_txn_error(watermarks.decided_offset(end.offset)));
-        }
+        cursor.log().check_decided(cursor.log().end_offset() + -1)?;
     }
     cursor
         .get(wanted)?

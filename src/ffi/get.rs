@@ -18,8 +18,8 @@ use crate::types::Offset;
 ///
 /// Returns KLOG_ERR_END at the log end, and if the record was compacted away, is a control record or is hidden by the
 /// isolation. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log. With the default isolation, returns
-/// KLOG_ERR_WOULD_BLOCK from the first offset of an open transaction on, and for the last record. *needed receives the buffer size that the record
-/// needs; if cap is less, returns KLOG_ERR_BUFFER_TOO_SMALL.
+/// KLOG_ERR_WOULD_BLOCK from the first offset of an open transaction on, and for the last record. *needed receives the
+/// buffer size that the record needs; if cap is less, returns KLOG_ERR_BUFFER_TOO_SMALL.
 ///
 /// The manager keeps the batches of its last 16 gets, up to 8 MiB, so another get from one of them needs no I/O.
 ///

@@ -32,6 +32,7 @@ mod patched;
 mod pin;
 mod platform;
 mod pool;
+pub(crate) mod process;
 mod read_only;
 mod real;
 mod restart;
@@ -86,7 +87,7 @@ pub(crate) use space::{
     Rank, Request, Space, SpaceFs, SpaceOptions, Spaces, Usage, Waiters, borrowing_reserve,
     check_limit, is_borrowing, is_essential,
 };
-pub(crate) use standard_error::print_if_ready;
+pub(crate) use standard_error::{print_if_ready, without_controls};
 pub use stream::read_stream;
 pub use unmapped::UnmappedFs;
 pub use wait_fd::WaitFd;

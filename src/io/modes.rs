@@ -69,7 +69,16 @@ pub(crate) fn apply(fs: &dyn FileSystem, wanted: Permissions, path: &Path) -> Re
     };
     let mut mode = found.mode & !0o077 | wanted.mode & 0o077;
     if found.group != wanted.group {
-        mode = mode & !0o070 | (wanted.mode & 0o007) << 3;
+        let folder = fs.permissions(parent_of(path).unwrap_or(path))?;
+        // The wanted group counts as other users now. In a folder that only it may enter, nobody else does.
+        let is_only_visitor =
+            folder.is_some_and(|folder| folder.group == wanted.group && folder.mode & 0o001 == 0);
+        let access = if is_only_visitor {
+            wanted.mode >> 3
+        } else {
+            wanted.mode
+        } & 0o007;
+        mode = mode & !0o077 | access << 3 | access;
     }
     if mode == found.mode {
         return Ok(());

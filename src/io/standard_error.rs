@@ -1,5 +1,6 @@
 //! The one place where the library prints a warning. That must neither stall the host nor end it.
 
+use std::fmt::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::Stopwatch;
@@ -12,9 +13,22 @@ const TURN_MS: u128 = 100;
 /// Whether a thread is printing. Otherwise two could find the same free space, and the second would block.
 static IS_PRINTING: AtomicBool = AtomicBool::new(false);
 
+/// Replaces each control character by `\u00NN`, so that `text` can neither steer a terminal nor add a line to a log.
+pub(crate) fn without_controls(text: &str) -> String {
+    let mut plain = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() {
+            let _ = write!(plain, "\\u{:04x}", u32::from(character));
+        } else {
+            plain.push(character);
+        }
+    }
+    plain
+}
+
 /// Writes a line to standard error with its control characters escaped, unless the stream is closed or full.
 pub(crate) fn print_if_ready(line: &str) {
-    let mut text = crate::log::without_controls(line);
+    let mut text = without_controls(line);
     // A pipe that is ready has space for this much.
     text.truncate(text.floor_char_boundary(libc::PIPE_BUF - 1));
     text.push('\n');
@@ -25,14 +39,7 @@ pub(crate) fn print_if_ready(line: &str) {
         }
         std::thread::yield_now();
     }
-    let mut stream = libc::pollfd {
-        fd: libc::STDERR_FILENO,
-        events: libc::POLLOUT,
-        revents: 0,
-    };
-    // SAFETY: `stream` is one valid entry.
-    unsafe { libc::poll(&raw mut stream, 1, 0) };
-    if stream.revents == libc::POLLOUT {
+    if super::process::poll(libc::STDERR_FILENO, libc::POLLOUT, 0) == libc::POLLOUT {
         write_without_signals(&text);
     }
     IS_PRINTING.store(false, Ordering::Release);

@@ -104,7 +104,6 @@ pub use read_only::{Refreshed, Stored};
 pub(crate) use redo::{check_journal, complete_writes, read_if_idle, with_writes_completed};
 pub use remove::{Deleted, Expired, RetentionInput, SegmentAge, Shape, expired_segments};
 pub(crate) use replay::TxnReplay;
-pub(crate) use report::without_controls;
 pub use report::{Finding, FindingKind, LoadNotes, escape, shell_word};
 pub(crate) use salvage::{Salvage, is_filler, proven_end};
 pub use segments::SegmentList;

@@ -4,7 +4,6 @@
 //! A finding is printed as one line of tab-separated fields. klog.h documents this format.
 
 use std::fmt;
-use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use crate::error::ErrorKind;
@@ -92,19 +91,6 @@ pub fn shell_word(path: &Path) -> String {
         return text;
     }
     format!("'{}'", text.replace('\'', r"'\''"))
-}
-
-/// Replaces each control character by `\u00NN`, so that `text` can neither steer a terminal nor add a line to a log.
-pub(crate) fn without_controls(text: &str) -> String {
-    let mut plain = String::with_capacity(text.len());
-    for character in text.chars() {
-        if character.is_control() {
-            let _ = write!(plain, "\\u{:04x}", u32::from(character));
-        } else {
-            plain.push(character);
-        }
-    }
-    plain
 }
 
 /// Collects the findings and counters of one log while it is loaded.

@@ -468,6 +468,17 @@ impl Manager {
         pass: Pass,
         batch_bytes_max: Option<usize>,
     ) -> Result<Erased> {
+        self.check_quarantine(log, key)?;
+        self.erase_records(
+            log,
+            &|record| record.key == Some(key),
+            pass,
+            batch_bytes_max,
+        )
+    }
+
+    /// Fails if the quarantine of `log` may hold `key`, because no erasure reaches it.
+    pub(crate) fn check_quarantine(&self, log: &Log, key: &[u8]) -> Result<()> {
         let quarantine = log.dir().join(crate::format::names::QUARANTINE_DIR);
         if crate::cleaner::saved_copies::may_hold_key(self.context.fs(), &quarantine, key)? {
             let text = format!(
@@ -476,12 +487,7 @@ impl Manager {
             );
             return Err(Error::new(ErrorKind::CorruptState, text).in_file(&quarantine));
         }
-        self.erase_records(
-            log,
-            &|record| record.key == Some(key),
-            pass,
-            batch_bytes_max,
-        )
+        Ok(())
     }
 
     /// Runs one pass over a log, whatever its dirty ratio, even if it is marked uncleanable. Returns `None` if there is nothing

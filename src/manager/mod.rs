@@ -85,7 +85,7 @@ pub(crate) use dirs::{
     read_incomplete, read_stored_limit, recreate_lost_log, remove_tree,
 };
 #[doc(hidden)]
-pub use dirs::{check_mounted, lost_logs};
+pub use dirs::{check_all_named, check_mounted, lost_logs};
 pub(crate) use for_store::needed::Standing;
 pub(crate) use for_store::notes::Noted;
 use for_store::queues::Queues;

@@ -11,9 +11,9 @@ impl Cursor {
         self.seek(self.log().resolve_start(Offset::EARLIEST));
     }
 
-    /// Moves to the end of what the cursor's isolation can read, so that it returns only new records.
+    /// Moves to the log end offset, or to the end of what a stated isolation can read, so that the cursor returns only new records.
     pub fn seek_to_latest(&mut self) {
-        self.seek(self.log().readable_end(self.isolation()));
+        self.seek(self.log().latest_offset(self.isolation()));
     }
 
     /// Moves to the last record that the cursor can return. Without one, acts as [`Self::seek_to_latest`].
@@ -39,10 +39,12 @@ impl Cursor {
     fn last_between(&mut self, from: Offset, upto: Offset) -> Result<Option<Offset>> {
         self.seek(from);
         let mut last = None;
-        while self.position() < upto
-            && let Some(record) = self.next_readable(1)?.get(0)
-        {
-            last = Some(record.offset);
+        while self.position() < upto {
+            match self.next_records(1).map(|records| records.get(0)) {
+                Ok(Some(record)) => last = Some(record.offset),
+                Err(e) if e.kind() != ErrorKind::WouldBlock => return Err(e),
+                _ => break,
+            }
         }
         Ok(last)
     }
@@ -53,17 +55,17 @@ impl Cursor {
     pub fn get(&mut self, offset: Offset) -> Result<Option<Record<'_>>> {
         let found = loop {
             self.seek_for_get(offset);
-            match self.next_readable(1) {
+            match self.next_records(1) {
                 Ok(records) => break records.get(0).map(|record| record.offset),
+                // The read has passed `offset`, which therefore has no record.
+                Err(e) if e.kind() == ErrorKind::WouldBlock && e.offset() > Some(offset.0) => {
+                    break None;
+                }
                 // The truncation overlapped this call, which depends on no earlier record.
                 Err(e) if e.is_log_truncation() => {}
                 Err(e) => return Err(e),
             }
         };
-        // A read that has passed `offset` has shown that it has no record.
-        if found.is_none() && self.position() == offset {
-            self.check_not_stopped()?;
-        }
         if found.is_some_and(|found| found != offset) {
             self.give_back(0);
         }

@@ -106,9 +106,10 @@ fn find_by_index(
     let mut passed = 0;
     while cursor.position() < window.end {
         let offsets_left = usize::try_from(window.end - cursor.position()).unwrap_or(usize::MAX);
-        let records = match cursor.next_readable(offsets_left.min(RECORDS_AT_ONCE)) {
+        let records = match cursor.next_records(offsets_left.min(RECORDS_AT_ONCE)) {
             Ok(records) if records.is_empty() => break,
             Ok(records) => records,
+            Err(e) if e.kind() == ErrorKind::WouldBlock => break,
             Err(e) if e.is_log_truncation() => return Err(e),
             Err(e) => {
                 let after_corruption = e.resume_offset().ok_or(e)?;

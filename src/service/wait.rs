@@ -296,7 +296,9 @@ pub fn next_records_waiting<'c>(
         let place = cursor.position();
         if waited == Waited::InVain {
             let mut error = nothing_came(place);
-            if let Err(open_txn) = cursor.check_not_stopped() {
+            if isolation == Isolation::Decided
+                && let Err(open_txn) = log.check_decided(place)
+            {
                 error = error.context(open_txn.message());
             }
             return Err(error);

@@ -253,7 +253,7 @@ fn a_follower_that_misses_a_tombstone_fails_once_too() {
         .arg("cat")
         .arg(&home.dir)
         .args(["t-0", "--group", "g", "--follow", "--count", "3"])
-        .stdout(Stdio::piped())
+        .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();

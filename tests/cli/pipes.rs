@@ -20,6 +20,19 @@ fn a_group_commits_only_what_its_reader_has_taken() {
     };
     // The shell's `read` takes exactly one line from a pipe.
     shell.run("klog cat logs t-0 --group g | read -r line");
+    shell.run("klog cat logs t-0 --group g >&- # exits with 1");
+    let (mut ours, theirs) = std::os::unix::net::UnixStream::pair().unwrap();
+    let mut command = Command::new(binary());
+    command
+        .args(["cat", "logs", "t-0", "--group", "g"])
+        .current_dir(shell.path());
+    let mut child = command
+        .stdout(std::os::fd::OwnedFd::from(theirs))
+        .spawn()
+        .unwrap();
+    std::io::Read::read_exact(&mut ours, &mut [0]).unwrap();
+    drop(ours);
+    child.wait().unwrap();
     assert_eq!(left(), 20);
     shell.run("klog cat logs t-0 --group g --count 2 | { read -r line; read -r line; }");
     assert_eq!(left(), 18);
@@ -49,13 +62,14 @@ fn append_stores_the_whole_lines_that_it_has_read_at_a_signal() {
             while unread > 0 {
                 std::thread::yield_now();
                 // SAFETY: this request writes one int.
-                assert_eq!(
-                    unsafe { libc::ioctl(input.as_raw_fd(), libc::FIONREAD, &raw mut unread) },
-                    0
-                );
+                let status =
+                    unsafe { libc::ioctl(input.as_raw_fd(), libc::FIONREAD, &raw mut unread) };
+                assert_eq!(status, 0);
             }
             // SAFETY: the process is a child that has not been waited for.
-            unsafe { libc::kill(child.id().cast_signed(), signal) };
+            let send = || unsafe { libc::kill(child.id().cast_signed(), signal) };
+            // As `timeout` does.
+            assert_eq!([send(), send()], [0, 0]);
             let output = child.wait_with_output().unwrap();
             assert_eq!(output.status.signal(), Some(signal), "{output:?}");
             assert!(

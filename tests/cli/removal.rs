@@ -85,7 +85,7 @@ fn truncate_ends_at_a_batch_boundary_and_lowers_the_groups() {
     assert_refused(&shell, "klog truncate data orders-0 --at 31", "ends at 30");
     assert_refused(
         &shell,
-        "klog truncate data orders-0 --at 13 --apply",
+        "klog truncate data orders-0 --at 13",
         "truncate at 12",
     );
     shell.run("klog truncate data orders --at 0 # exits with 2");

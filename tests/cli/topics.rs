@@ -156,3 +156,20 @@ fn the_help_groups_every_command_by_task() {
     // A command without a task would be listed here.
     assert_eq!(group("Get help"), ["man", "completions", "help"]);
 }
+
+#[test]
+fn a_topic_needs_all_directories_of_its_program() {
+    let shell = crate::examples::Shell::on("klog-0.1.0");
+    shell.run("mkdir a b; klog append a,b u --create --partitions 2 --template %V; [ -d a/u-0 ] && [ -d b/u-1 ]");
+    for line in [
+        "cat a u",
+        "get a u k",
+        "append a u",
+        "erase a u --key k --apply",
+        "delete-topic a u --apply",
+    ] {
+        let said = shell.run(&format!("klog {line} 2>&1 # exits with 1"));
+        assert!(said.contains("name them all"), "{line}: {said}");
+    }
+    shell.run("klog cat a u-0; klog cat a,b u");
+}

@@ -358,7 +358,7 @@ fn no_flipped_bit_of_a_transaction_index_changes_what_is_read() {
                         match cursor.next_records(10) {
                             Ok(records) if records.is_empty() => break Ok(()),
                             Ok(records) => {
-                                offsets.extend(records.iter().map(|record| record.offset.0))
+                                offsets.extend(records.iter().map(|record| record.offset.0));
                             }
                             Err(error) => break Err(error),
                         }

@@ -170,3 +170,43 @@ fn aborted_and_open_records_are_there_for_those_who_ask() {
         matches!(drain(&t0(&manager), 0, CursorOptions::default()), (offsets, None) if offsets == [0, 2, 3])
     );
 }
+
+#[test]
+fn a_truncation_is_no_open_transaction() {
+    for home in [Home::new(), Home::new().with_klog_defaults()] {
+        let manager = home.open();
+        let log = t0(&manager);
+        write(&log, &["P 1", "P 1", "P 1"]);
+        std::thread::scope(|scope| {
+            let truncates = scope.spawn(|| {
+                for _ in 0..200 {
+                    write(&log, &["P 1"]);
+                    manager.truncate_to(&log, Offset(3)).unwrap();
+                }
+            });
+            while !truncates.is_finished() {
+                let mut cursor = log.cursor(Offset::ZERO, CursorOptions::default());
+                assert!(cursor.get(Offset(1)).unwrap().is_some());
+                cursor.seek_to_latest();
+                assert!(cursor.position() >= Offset(3));
+                cursor.seek_to_tail(1).unwrap();
+                assert!(cursor.position() >= Offset(2));
+            }
+        });
+    }
+}
+
+#[test]
+fn the_latest_offset_skips_the_records_after_an_open_transaction() {
+    let home = Home::new().with_klog_defaults();
+    let manager = home.open();
+    let log = t0(&manager);
+    write(&log, &["T 1/0 0+1", "P 1"]);
+    let mut cursor = log.cursor(Offset::ZERO, CursorOptions::default());
+    cursor.seek_to_latest();
+    write(&log, &["A 1/0 0", "P 1"]);
+    assert_eq!(
+        cursor.next_records(9).unwrap().get(0).unwrap().offset,
+        Offset(3)
+    );
+}

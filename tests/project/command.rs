@@ -3,7 +3,7 @@
 use crate::architecture::sources;
 
 /// The modules of `src/bin/klog`, the highest first.
-const LAYERS: [&str; 16] = [
+const LAYERS: [&str; 17] = [
     "main",
     "command_line",
     "help",
@@ -18,6 +18,7 @@ const LAYERS: [&str; 16] = [
     "attention",
     "store",
     "memory",
+    "signals",
     "select",
     "output",
 ];

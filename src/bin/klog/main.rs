@@ -27,7 +27,7 @@ mod verb;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    signals::ignore_file_size_limit();
+    klog::unstable::ignore_file_size_signal();
     if let Err(e) = memory::bound() {
         eprintln!("klog: {e}");
         return ExitCode::from(2);

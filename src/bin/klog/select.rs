@@ -225,7 +225,7 @@ pub(crate) fn logs(dirs: Vec<PathBuf>, names: &[Name]) -> Result<Selection> {
             .as_ref()
             .is_some_and(|partition| all.contains(partition))
         {
-            klog::unstable::check_mounted(&RealFs, &dirs)?;
+            klog::unstable::check_all_named(&RealFs, &dirs)?;
         }
         let of_topic: Vec<_> = all
             .iter()

@@ -185,26 +185,46 @@ impl Log {
     #[doc(hidden)]
     #[must_use]
     pub fn readable_end(&self, isolation: Isolation) -> Offset {
-        let (end, watermarks) = self.ends();
+        let (mut end, mut watermarks) = self.ends();
+        if isolation == Isolation::Decided && watermarks.first_undecided.is_some() {
+            // During a truncation no offset is decided. It holds this lock until the transactions are known again.
+            let _writer = self.writer.lock();
+            (end, watermarks) = self.ends();
+        }
         isolation.limit(end, watermarks)
     }
 
-    /// The error for a reader that an open transaction has stopped at `offset`.
+    /// Returns where a reader starts that wants only new records. Those after an open transaction are not new.
+    pub(crate) fn latest_offset(&self, isolation: Isolation) -> Offset {
+        match isolation {
+            Isolation::Decided => self.end_offset(),
+            stated => self.readable_end(stated),
+        }
+    }
+
+    /// Fails if an open transaction stops a reader with the default isolation at `position`.
     #[cold]
-    pub(crate) fn open_txn_error(&self, offset: Offset) -> Error {
-        let producer = match self.writer.lock().first_open_txn() {
-            Some((first, producer_id)) if first == offset => format!("producer {producer_id}"),
-            // It has just ended.
-            _ => "a producer".to_owned(),
+    pub(crate) fn check_decided(&self, position: Offset) -> Result<()> {
+        let writer = self.writer.lock();
+        let (end, watermarks) = self.ends();
+        let offset = watermarks.decided_offset(end.offset);
+        if !(offset..end.offset).contains(&position) {
+            return Ok(());
+        }
+        let producer = match writer.first_open_txn() {
+            Some((_, producer_id)) => format!("producer {producer_id}"),
+            // A truncation has failed to rebuild the producer state.
+            None => "an unknown producer".to_owned(),
         };
         let text = format!(
             "the open transaction of {producer} stops the read of {} at offset {offset}, before the log end; wait for it, or state \
              an isolation",
             self.partition()
         );
-        self.local
+        Err(self
+            .local
             .error(ErrorKind::WouldBlock, text)
-            .at_offset(offset)
+            .at_offset(offset))
     }
 
     /// Makes the high watermark manual: from now on the caller sets it, as a broker must. It resumes at its last checkpointed value,

@@ -145,7 +145,7 @@ impl Cursor {
         let mut packed = Packed::default();
         if self.batch_at >= self.filled && !self.fill_and_check(max)? {
             // Only the general path resets an inner bound, and reports an open transaction.
-            let is_at_end = self.inner_bound.is_none() && self.stopped_at.is_none();
+            let is_at_end = self.inner_bound.is_none() && !self.is_stopped;
             return Ok(is_at_end.then_some(packed));
         }
         while self.inner_bound.is_none()

@@ -100,8 +100,8 @@ pub struct Cursor {
     decoder: RecordDecoder,
     /// Recognizes the batches of aborted transactions, if the isolation skips them.
     aborted: Aborted,
-    /// The first offset of the open transaction at which the last read has stopped, for [`Isolation::Decided`].
-    stopped_at: Option<Offset>,
+    /// Whether the last read was empty before the log end, for [`Isolation::Decided`].
+    is_stopped: bool,
     /// The batch whose records are only partly decoded.
     current: Option<Current>,
     /// The inner bound: the offset at which the isolation makes the cursor stop, if that is inside the batch in `buffer`.
@@ -161,7 +161,7 @@ impl Log {
             batch_at: 0,
             decoder,
             aborted: Aborted::default(),
-            stopped_at: None,
+            is_stopped: false,
             current: None,
             inner_bound: None,
             decoded: Vec::new(),
@@ -324,18 +324,11 @@ impl Cursor {
     ///
     /// With the default isolation, a call fails with WOULD_BLOCK while an open transaction keeps the cursor from the next records.
     pub fn next_records(&mut self, max: usize) -> Result<RecordSlice<'_>> {
-        if self.next_readable(max)?.is_empty() && max > 0 {
-            self.check_not_stopped()?;
+        while self.next_readable(max)?.is_empty() && max > 0 && self.is_stopped {
+            // Otherwise the transaction has just ended, or a truncation has held the read back.
+            self.log.check_decided(self.next)?;
         }
         Ok(self.given_last())
-    }
-
-    /// Fails if the last read was empty only because a transaction is open.
-    pub(crate) fn check_not_stopped(&self) -> Result<()> {
-        match self.stopped_at {
-            Some(offset) => Err(self.log.open_txn_error(offset)),
-            None => Ok(()),
-        }
     }
 
     /// As [`Self::next_records`], but an open transaction acts as the end of the log.
@@ -420,7 +413,7 @@ impl Cursor {
             self.options.read_bytes
         };
         self.last_read_bytes = wanted;
-        self.stopped_at = None;
+        self.is_stopped = false;
         self.grow_buffer(wanted)?;
         let mut options = ReadOptions {
             max_bytes: wanted,
@@ -485,12 +478,9 @@ impl Cursor {
             aborted = self.log.aborted_txns(from, read.next_offset)?;
         }
         self.aborted = Aborted::new(aborted);
-        if self.options.isolation == Isolation::Decided
+        self.is_stopped = self.options.isolation == Isolation::Decided
             && read.bytes == 0
-            && read.next_offset < read.log_end_offset
-        {
-            self.stopped_at = Some(read.decided_offset);
-        }
+            && (read.decided_offset..read.log_end_offset).contains(&read.next_offset);
         self.origin = (read.segment_base_offset, read.position);
         self.has_reported_end = false;
         self.filled = read.bytes;

@@ -311,7 +311,7 @@ fn validate(fs: &dyn FileSystem, path: &Path, options: &ManagerOptions) -> Resul
                     "Failed to create data directory {}",
                     path.display()
                 ))
-            })?
+            })?;
         }
         Err(e) if e.is_not_found() => {
             return Err(Error::new(

@@ -75,6 +75,27 @@ pub fn check_mounted(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Result<()> {
     empty_mount_points(fs, &paths).pop().map_or(Ok(()), Err)
 }
 
+/// Fails unless `dirs` are mounted and include all their siblings, any of which may hold a partition of a topic.
+pub fn check_all_named(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Result<()> {
+    check_mounted(fs, dirs)?;
+    let files: Vec<_> = dirs
+        .iter()
+        .filter_map(|dir| read(fs, dir).ok().flatten())
+        .collect();
+    for file in &files {
+        let is_named = |member: &Member| files.iter().any(|named| named.id == member.id);
+        // A named directory without the file has been restored in the place of a member.
+        if dirs.len() < file.members.len() && !file.members.iter().all(is_named) {
+            return Err(Error::invalid_argument(format!(
+                "the program has {} log directories, and a topic may have partitions in each; name them all, separated by commas, or \
+                 name a partition",
+                file.members.len()
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// A directory with a log or a clean-shutdown marker has been restored, and one with `meta.properties` has been formatted. Both replace a lost disk on purpose.
 fn has_no_data(fs: &dyn FileSystem, path: &Path) -> bool {
     match fs.list(path) {

@@ -199,7 +199,7 @@ impl Groups {
                 offset
             }
             (_, OffsetReset::Earliest) => log.start_offset(),
-            (_, OffsetReset::Latest) => log.readable_end(options.isolation),
+            (_, OffsetReset::Latest) => log.latest_offset(options.isolation),
             (Some(offset), OffsetReset::Error) => return Err(out_of_range(log, group, offset)),
             (None, OffsetReset::Error) => {
                 let partition = log.partition();

@@ -102,7 +102,7 @@ impl Samples<'_> {
 /// Text between quotes, and in a HELP line. The format has no escape for a control character other than the line feed, so the value
 /// itself gets `\u00NN` in its place.
 pub(crate) fn escaped(text: &str) -> String {
-    let lines = text.split('\n').map(crate::log::without_controls);
+    let lines = text.split('\n').map(crate::io::without_controls);
     let lines: Vec<_> = lines
         .map(|line| line.replace('\\', "\\\\").replace('"', "\\\""))
         .collect();

@@ -111,7 +111,7 @@ fn an_archive_of_version_1_restores() {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/archive-v1.tar");
     shell.run(&format!("klog restore '{}' a b", archive.display()));
     assert_eq!(shell.run("klog cat a orders-0").lines().count(), 2);
-    assert_eq!(shell.run("klog get b users ada | cut -f 4"), "Lovelace\n");
+    assert_eq!(shell.run("klog get a,b users ada | cut -f 4"), "Lovelace\n");
 }
 
 #[test]

@@ -76,13 +76,15 @@ fn the_page_goes_where_it_is_meant_to_and_never_among_logs() {
         ["alias.html", "link", "page.html"],
         "something was left"
     );
-    // As readable as what a shell would make there.
-    let made = out.path().join("made");
-    fs::write(&made, "").unwrap();
+    let made = out.path().join("made.html");
     let mode = |path: &Path| {
-        std::os::unix::fs::PermissionsExt::mode(&fs::metadata(path).unwrap().permissions())
+        std::os::unix::fs::PermissionsExt::mode(&fs::metadata(path).unwrap().permissions()) & 0o777
     };
-    assert_eq!(mode(&file), mode(&made));
+    assert_eq!(report(&home.dir, &made, &[]).code, 0);
+    assert_eq!(mode(&made), 0o600);
+    fs::set_permissions(&made, std::os::unix::fs::PermissionsExt::from_mode(0o644)).unwrap();
+    assert_eq!(report(&home.dir, &made, &[]).code, 0);
+    assert_eq!(mode(&made), 0o644);
     // A device is no file to be replaced.
     assert_eq!(report(&home.dir, Path::new("/dev/null"), &[]).code, 0);
     assert!(!fs::metadata("/dev/null").unwrap().is_file());

@@ -6,13 +6,13 @@
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::IsTerminal;
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::AsFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use klog::error::{Error, ErrorKind, Result};
 use klog::io::{FileSystem, RealFs, sync_name};
-use klog::unstable::{inherit_mode, shell_word};
+use klog::unstable::{inherit_mode, is_null_device, shell_word, was_closed};
 
 use crate::output::Failure;
 use crate::output::target::Target;
@@ -185,18 +185,12 @@ fn problem_of_stream(stream: &File) -> Option<&'static str> {
     if stream.is_terminal() {
         return Some("is a terminal");
     }
-    let found = stream.metadata().ok()?;
-    let is_same = |other: std::io::Result<std::fs::Metadata>| {
-        other.is_ok_and(|other| (other.dev(), other.ino()) == (found.dev(), found.ino()))
-    };
-    if is_same(std::fs::metadata("/dev/null")) {
-        // Rust's runtime opens it for reading and writing in place of a closed descriptor. A shell opens it only for writing.
-        // SAFETY: the descriptor is open, and the call only reads its flags.
-        let flags = unsafe { libc::fcntl(stream.as_raw_fd(), libc::F_GETFL) };
-        return (flags & libc::O_ACCMODE == libc::O_RDWR).then_some("is closed");
+    if is_null_device(stream) {
+        return was_closed(stream).then_some("is closed, or is /dev/null");
     }
-    let errors = std::io::stderr().as_fd().try_clone_to_owned();
-    is_same(errors.and_then(|errors| File::from(errors).metadata()))
+    let errors = File::from(std::io::stderr().as_fd().try_clone_to_owned().ok()?);
+    let (found, errors) = (stream.metadata().ok()?, errors.metadata().ok()?);
+    ((found.dev(), found.ino()) == (errors.dev(), errors.ino()))
         .then_some("is also standard error, so a warning would corrupt the archive")
 }
 

@@ -30,7 +30,7 @@ pub(super) fn hide(pairs: &[String]) -> Result<Vec<String>> {
         let variable = format!("KLOG_CLIENT_PROPERTY_{index}");
         match pair.split_once('=') {
             Some((_, HIDDEN)) => {
-                all.push(std::env::var(&variable).unwrap_or_else(|_| pair.clone()))
+                all.push(std::env::var(&variable).unwrap_or_else(|_| pair.clone()));
             }
             Some((key, value)) if is_secret(key) => {
                 for word in &mut words {

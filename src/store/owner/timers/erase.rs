@@ -21,6 +21,7 @@ pub(crate) fn erase_timers(
     key: &[u8],
     pass: Pass,
 ) -> Result<Erased> {
+    manager.check_quarantine(log, key)?;
     let has_key = |record: &Record<'_>| {
         let target = record.key.and_then(timer::parse_key);
         let timer = record.value.and_then(|value| Timer::parse(value).ok());

@@ -64,14 +64,9 @@ impl Input {
 
 /// Waits until a read of standard input would not block. Returns false after a signal.
 fn wait_for_input() -> bool {
-    let mut input = libc::pollfd {
-        fd: libc::STDIN_FILENO,
-        events: libc::POLLIN,
-        revents: 0,
-    };
-    while input.revents == 0 && !signals::is_pending() {
-        // SAFETY: `input` is one valid entry.
-        unsafe { libc::poll(&raw mut input, 1, SIGNAL_POLL_MS) };
+    let mut is_ready = false;
+    while !is_ready && !signals::is_pending() {
+        is_ready = klog::unstable::wait_for_input(SIGNAL_POLL_MS);
     }
     !signals::is_pending()
 }

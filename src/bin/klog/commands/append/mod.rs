@@ -39,12 +39,11 @@ impl Verb for AppendArgs {
     }
 
     fn run(&self) -> Exit {
-        signals::install()?;
         // The signal ends the process, so what was stored is said first.
-        signals::deferred(|| match append(self) {
+        signals::with_grace(|| match append(self) {
             outcome if signals::is_pending() => Ok(report(outcome)),
             outcome => outcome,
-        })
+        })?
     }
 }
 

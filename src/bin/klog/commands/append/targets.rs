@@ -42,6 +42,7 @@ impl Targets {
                 "offsets belong to one partition: with --keep-offsets or --format raw, name one, such as {topic}-0"
             ));
         }
+        klog::unstable::check_all_named(&klog::RealFs, &dirs)?;
         let highest = held.last().map(|last| last.saturating_add(1));
         let Some(count) = args.partitions.or(highest) else {
             return usage(format!(

@@ -1,4 +1,4 @@
-//! Waits for the reader of standard output, so that `klog cat --group` commits nothing that is still in a pipe.
+//! Waits for the reader of standard output, so that `klog cat --group` commits nothing that is still in a pipe or a socket.
 
 use std::io::{Error, Result};
 use std::os::fd::AsFd;
@@ -6,50 +6,58 @@ use std::os::unix::fs::FileTypeExt;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use klog::unstable::{has_unread_output, is_output_broken, was_closed};
+
 /// The pauses between two checks double from the first to the longest, because no system call waits for an empty pipe.
 const FIRST_PAUSE: Duration = Duration::from_micros(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(20);
 
-static IS_PIPE: LazyLock<bool> = LazyLock::new(|| {
-    let output = std::io::stdout().as_fd().try_clone_to_owned();
-    let found = output.and_then(|output| std::fs::File::from(output).metadata());
-    found.is_ok_and(|found| found.file_type().is_fifo())
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Output {
+    Pipe,
+    /// Node's child processes get one in place of a pipe. Only Linux says what it holds.
+    Socket,
+    Closed,
+    /// What is written to it counts as taken.
+    Other,
+}
+
+static OUTPUT: LazyLock<Output> = LazyLock::new(|| {
+    let Ok(stream) = std::io::stdout()
+        .as_fd()
+        .try_clone_to_owned()
+        .map(std::fs::File::from)
+    else {
+        return Output::Closed;
+    };
+    match stream.metadata().map(|found| found.file_type()) {
+        Ok(kind) if kind.is_fifo() => Output::Pipe,
+        Ok(kind) if kind.is_socket() && cfg!(target_os = "linux") => Output::Socket,
+        _ if was_closed(&stream) => Output::Closed,
+        _ => Output::Other,
+    }
 });
 
-/// Returns once the reader has taken all that was written. Fails with EPIPE if it has closed the pipe before that.
+/// Returns once the reader has taken all that was written. Fails with EPIPE if it has gone before that.
 pub(super) fn wait_until_taken() -> Result<()> {
+    let is_socket = match *OUTPUT {
+        Output::Other => return Ok(()),
+        Output::Closed => return Err(Error::from_raw_os_error(libc::EBADF)),
+        output => output == Output::Socket,
+    };
     let mut pause = FIRST_PAUSE;
-    while *IS_PIPE {
-        // In this order, because a reader may take the rest and close the pipe between the two.
-        let is_closed = is_closed();
-        if unread_bytes()? == 0 {
-            break;
-        }
-        if is_closed {
+    loop {
+        // Before the count, because a reader may take the rest and then close its pipe.
+        let was_broken = is_output_broken();
+        let has_unread = has_unread_output(is_socket)?;
+        // The close of a socket discards its unread bytes.
+        if has_unread && was_broken || is_socket && is_output_broken() {
             return Err(Error::from_raw_os_error(libc::EPIPE));
+        }
+        if !has_unread {
+            return Ok(());
         }
         std::thread::park_timeout(pause);
         pause = LONGEST_PAUSE.min(pause * 2);
-    }
-    Ok(())
-}
-
-fn is_closed() -> bool {
-    let mut output = libc::pollfd {
-        fd: libc::STDOUT_FILENO,
-        events: 0,
-        revents: 0,
-    };
-    // SAFETY: `output` is one valid entry.
-    unsafe { libc::poll(&raw mut output, 1, 0) };
-    output.revents != 0
-}
-
-fn unread_bytes() -> Result<libc::c_int> {
-    let mut bytes = 0;
-    // SAFETY: this request writes one int.
-    match unsafe { libc::ioctl(libc::STDOUT_FILENO, libc::FIONREAD, &raw mut bytes) } {
-        0 => Ok(bytes),
-        _ => Err(Error::last_os_error()),
     }
 }

@@ -24,16 +24,15 @@ impl Target {
     }
 }
 
-/// A file beside it takes its name, so that nobody meets half a page. It is as readable as a file that a program makes.
+/// A file beside it takes its name, so that nobody meets half a page. A new page is for its user alone, because it can show keys.
 fn replace(path: &Path, page: &str) -> std::io::Result<()> {
-    use std::os::unix::fs::PermissionsExt as _;
-    const READABLE: u32 = 0o666;
     let dir = path.parent().unwrap_or(Path::new("/"));
     let mut file = tempfile::Builder::new()
         .prefix(".klog-report-")
-        .permissions(std::fs::Permissions::from_mode(READABLE))
         .tempfile_in(dir)?;
     file.write_all(page.as_bytes())?;
+    klog::unstable::inherit_mode(&klog::RealFs, path, file.path())
+        .map_err(std::io::Error::other)?;
     file.as_file().sync_all()?;
     file.persist(path).map_err(|e| e.error)?;
     Ok(())
