@@ -48,7 +48,10 @@ static uint64_t count_records(klog_log log, int64_t from, uint64_t *bytes) {
     klog_cursor cursor;
     uint64_t count = 0;
     klog_status status;
-    must(klog_cursor_open(log, from, NULL, &cursor, &err), "cursor");
+    /* The broker has left a transaction open, at which the default isolation would stop. */
+    klog_read_options all = KLOG_INIT(klog_read_options);
+    all.isolation = KLOG_ISOLATION_LOG_END;
+    must(klog_cursor_open(log, from, &all, &cursor, &err), "cursor");
     while ((status = klog_cursor_next(cursor, records, 1000, &result, &err)) == KLOG_OK) {
         for (uint32_t i = 0; i < result.records; i++) {
             *bytes += records[i].key_len + records[i].value_len;

@@ -160,9 +160,9 @@ fn logs_of_real_brokers_come_through_every_format() {
         let dump = Text::parse(&command::dump(&fixture.dir));
         for partition in dump.logs.iter().map(|(name, _)| name) {
             logs += 1;
-            let text = cat(&fixture.dir, partition, &[]);
+            let text = cat(&fixture.dir, partition, &["--uncommitted"]);
             let copy = Home::new();
-            let json = cat(&fixture.dir, partition, &["--format=json"]);
+            let json = cat(&fixture.dir, partition, &["--format=json", "--uncommitted"]);
             append_to(&copy.dir, &["--format=json", "--keep-offsets"], &json);
             assert_eq!(cat(&copy.dir, "t-0", &[]), text, "{name} {partition}");
             let again: Vec<u8> = cat(&copy.dir, "t-0", &["--format=json"]);
