@@ -375,6 +375,7 @@ void append(klog::Log &log) {
 void scan(const klog::Log &log) {
     klog::ReadOptions four;
     four.max_records = 4;
+    four.isolation = KLOG_ISOLATION_LOG_END;
     klog::Cursor cursor = MUST(log.cursor(0, four));
     std::int64_t next = 0;
     int calls = 0;

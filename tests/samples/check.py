@@ -88,6 +88,24 @@ def disk_bytes(directory):
     return sum(file.stat().st_size for file in directory.rglob("*") if file.is_file())
 
 
+def first_open(dump):
+    """The first offset of the oldest open transaction in the dump of a log, or None."""
+    return min(map(int, re.findall(r" txn_first=(\d+)", dump)), default=None)
+
+
+def visible_records(dump):
+    """The offset, key and value of each record that the default isolation returns."""
+    aborted = [tuple(map(int, txn)) for txn in re.findall(r"\naborted \d+ producer=(\d+) first=(\d+) last=(\d+)", dump)]
+    end, records = first_open(dump), []
+    for batch in dump.split("\nbatch ")[1:]:
+        base, producer = (int(re.search(rf" {field}=(-?\d+)", batch)[1]) for field in ["base", "producer"])
+        if end is not None and base >= end:
+            break
+        if not any(producer == own and first <= base <= last for own, first, last in aborted):
+            records += re.findall(r"\nrec (\d+) \S+ key=(\S+) value=(\S+)", batch)
+    return records
+
+
 class Samples(unittest.TestCase):
     may_warn = False  # Go and Java log the warnings of klog, such as those about a broker's topics.
 
@@ -170,14 +188,22 @@ class Samples(unittest.TestCase):
     def fetch_fixture(self, fixture, names):
         self.unpack(fixture)
         before = contents(self.data, "**/*")
-        in_java = iter(self.run_sample("java", "FetchEach", self.data, *names).stdout.split("\n\n"))
+        decided = [name for name in names if first_open(dumped(fixture)[name]) is None]
+        in_java = iter(self.run_sample("java", "FetchEach", self.data, *decided).stdout.split("\n\n"))
         for name in names:
             dump = dumped(fixture)[name]
             start, end = map(int, re.match(r"start=(\d+) end=(\d+)", dump).groups())
             sizes = [int(size) for last, size in re.findall(r"\nbatch .* last=(\d+) .* size=(\d+)", dump) if int(last) >= start]
-            records = [r for r in re.findall(r"\nrec (\d+) \S+ key=(\S+) value=(\S+)", dump) if int(r[0]) >= start]
-            c, go = (self.lines(language, "fetch", "all", *name.rsplit("-", 1)) for language in ["c", "go"])
-            self.assertTrue(c == go == next(in_java).splitlines(), f"the languages differ on {name}")
+            records = [record for record in visible_records(dump) if int(record[0]) >= start]
+            arguments = ["all", *name.rsplit("-", 1)]
+            if name in decided:
+                c, go = (self.lines(language, "fetch", *arguments) for language in ["c", "go"])
+                java = next(in_java).splitlines()
+            else:
+                runs = [self.run_sample(language, "fetch", self.data, *arguments, status=1) for language in ["c", "go", "java"]]
+                self.assertTrue(all("open transaction" in run.stderr for run in runs), runs)
+                c, go, java = (run.stdout.splitlines() for run in runs)
+            self.assertTrue(c == go == java, f"the languages differ on {name}")
             self.assertEqual(c[0], summary(len(sizes), sum(sizes), start, end), name)
             self.assertEqual(len(c) - 1, len(records), name)
             for line, record in zip(c[1:], records):

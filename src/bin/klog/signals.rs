@@ -23,7 +23,7 @@ const POLL: Duration = Duration::from_millis(200);
 
 #[cfg(feature = "cluster")]
 pub(crate) fn install() -> Result<()> {
-    install_each(|signal| {
+    install_each([SIGTERM, SIGINT], |signal| {
         flag::register_conditional_default(signal, Arc::clone(&IS_DEADLY))?;
         flag::register_usize(signal, Arc::clone(&PENDING), signal.unsigned_abs() as usize)?;
         // A second signal does not wait.
@@ -31,10 +31,12 @@ pub(crate) fn install() -> Result<()> {
     })
 }
 
-fn install_each(install: impl Fn(i32) -> std::io::Result<()>) -> Result<()> {
-    [SIGTERM, SIGINT, SIGHUP]
+fn install_each(
+    signals: impl IntoIterator<Item = i32>,
+    install: impl Fn(i32) -> std::io::Result<()>,
+) -> Result<()> {
+    signals
         .into_iter()
-        .filter(|signal| !klog::unstable::is_signal_ignored(*signal))
         .try_for_each(install)
         .map_err(|e| Error::new(ErrorKind::Limit, format!("cannot handle signals: {e}")))
 }
@@ -42,7 +44,9 @@ fn install_each(install: impl Fn(i32) -> std::io::Result<()>) -> Result<()> {
 /// Runs `work`, which must be the rest of the command. A signal ends the process afterwards, or after a few seconds if the work is
 /// stuck. A second signal changes nothing, because `timeout` sends each one twice.
 pub(crate) fn with_grace<T>(work: impl FnOnce() -> T) -> Result<T> {
-    install_each(|signal| {
+    let mut signals = vec![SIGTERM, SIGINT, SIGHUP];
+    signals.retain(|signal| !klog::unstable::is_signal_ignored(*signal));
+    install_each(signals, |signal| {
         flag::register_usize(signal, Arc::clone(&PENDING), signal.unsigned_abs() as usize).map(drop)
     })?;
     let watch = || {
