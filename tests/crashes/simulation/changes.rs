@@ -200,7 +200,13 @@ impl World {
         let handle = self.log(log)?;
         let erase =
             |manager: &klog::Manager| manager.erase_key(&handle, &key_name(key), Pass::Apply, None);
-        match self.owner_call(erase, |world, e| world.explains_upkeep(Some(log), e))? {
+        let quarantine = handle.dir().join("klog-quarantine");
+        let is_expected = |world: &Self, e: &klog::Error| {
+            let has_quarantine = !world.machine.disk.files_below(&quarantine).is_empty();
+            has_quarantine && e.message().contains("may hold the key")
+                || world.explains_upkeep(Some(log), e)
+        };
+        match self.owner_call(erase, is_expected)? {
             Outcome::Done(_) => {}
             Outcome::Refused(_) | Outcome::Unknown => return Ok(()),
         }
