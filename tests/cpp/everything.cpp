@@ -506,7 +506,7 @@ void backpressure(klog::Manager &manager) {
     CHECK(log.append("k", value).status() == KLOG_ERR_LOG_FULL);
     CHECK(log.wait_for_space(0, std::chrono::milliseconds(1)).status() == KLOG_ERR_TIMED_OUT);
     CHECK(log.wait_for_space(0, std::chrono::milliseconds(-1), &cancel).status() == KLOG_ERR_CANCELLED);
-    MUST(log.delete_records(-1));
+    MUST(log.delete_records(MUST(log.end_offset())));
     MUST(log.wait_for_space());
     CHECK(MUST(log.append("k", value)) == 1);
 }

@@ -98,7 +98,9 @@ def visible_records(dump):
     aborted = [tuple(map(int, txn)) for txn in re.findall(r"\naborted \d+ producer=(\d+) first=(\d+) last=(\d+)", dump)]
     end, records = first_open(dump), []
     for batch in dump.split("\nbatch ")[1:]:
-        base, producer = (int(re.search(rf" {field}=(-?\d+)", batch)[1]) for field in ["base", "producer"])
+        fields = dict(re.findall(r" (base|producer)=(\d+)", batch.partition("\n")[0]))
+        # The old formats have neither, and no transactions.
+        base, producer = (int(fields.get(name, -1)) for name in ["base", "producer"])
         if end is not None and base >= end:
             break
         if not any(producer == own and first <= base <= last for own, first, last in aborted):

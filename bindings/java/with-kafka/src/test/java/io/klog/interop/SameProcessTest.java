@@ -12,6 +12,7 @@ import io.klog.CleanOptions;
 import io.klog.Compression;
 import io.klog.Cursor;
 import io.klog.Header;
+import io.klog.Isolation;
 import io.klog.Klog;
 import io.klog.KlogConfig;
 import io.klog.KlogLog;
@@ -166,7 +167,8 @@ class SameProcessTest {
                     long start = log.info().logStartOffset();
                     UnifiedLog kafkas = Logs.open(copy.root().resolve(listing.topicPartition().toString()), new LogConfig(Map.of()),
                             start, 0, true, Time.SYSTEM);
-                    try (Cursor cursor = log.cursor(start, new ReadOptions().controlRecords(true))) {
+                    try (Cursor cursor = log.cursor(start,
+                            new ReadOptions().isolation(Isolation.LOG_END).controlRecords(true))) {
                         compared += compare(kafkas, cursor, start);
                     } finally {
                         Logs.drop(kafkas);
