@@ -11,14 +11,15 @@ use crate::site::{Site, noise};
 use crate::support::engine::{NOW, Rec, batch, log, rec};
 
 /// Removes the last `batches` `of` equal ones as a power cut does: the segment is shorter, and nothing records that.
+/// The proof that they were synced goes first, because a follower that saw both would report a loss.
 fn lose_tail(site: &Site, partition: &str, batches: u64, of: u64) {
+    site.home("d").forget_marker();
+    fs::remove_file(site.path("d/recovery-point-offset-checkpoint")).unwrap();
     let segment = site.path(&format!("d/{partition}/00000000000000000000.log"));
     let segment = fs::OpenOptions::new().write(true).open(segment).unwrap();
     segment
         .set_len(segment.metadata().unwrap().len() / of * (of - batches))
         .unwrap();
-    site.home("d").forget_marker();
-    fs::remove_file(site.path("d/recovery-point-offset-checkpoint")).unwrap();
 }
 
 #[test]
