@@ -296,19 +296,15 @@ impl Segment {
     }
 
     /// Returns a scan that starts at or before the first batch that reaches `target`, and the index entry at which it starts.
-    ///
-    /// If an index entry points directly at that batch, the caller chooses the size of the first read. `first_read_bytes` is called with
-    /// the number of bytes from that entry to the next, and returns how many to read.
     pub(super) fn scan_to(
         self: &Arc<Self>,
         target: Offset,
         end: u64,
-        first_read_bytes: impl Fn(u64) -> u64,
     ) -> Result<(BatchScan, Option<OffsetEntry>)> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
         if let Some(above) = self.likely_range(&around, end) {
             let scan = BatchScan::headers(Arc::clone(&self.file), above.start..end);
-            let mut scan = scan.expecting(first_read_bytes(above.end - above.start));
+            let mut scan = scan.expecting(above.end - above.start);
             match scan.next_batch() {
                 // The ceiling's batch ends at or above the target. If it also starts at or below the target, the guess was right.
                 Ok(Some(first))

@@ -16,7 +16,7 @@ use once_cell::sync::OnceCell;
 use super::index::{ClosedIndexes, GrowingIndexes, IndexView, Indexes, TimeSlot};
 use super::index_access::is_unreadable;
 use super::index_pages::EntryCheck;
-use super::scan::BatchScan;
+use super::scan::{BatchScan, Scanned};
 use super::time::MaxTimestamp;
 use super::write::SegmentWriter;
 use super::{BatchReader, Consumer, IndexCapacity, Segment, SegmentOptions, path_of, remove_files};
@@ -254,23 +254,27 @@ impl Segment {
                 .is_some_and(TimestampMs::is_some)),
             // Only the first and last offset entries were read, so finding the batch of the time entry would take a long scan. Accept it.
             Some(_) if coverage == Coverage::Ends => Ok(true),
-            Some(entry) => Ok(Self::header_of(&indexes, entry.offset, scan)?
-                .is_some_and(|h| h.max_timestamp == entry.timestamp)),
+            Some(entry) => match Self::batch_of(&indexes, entry.offset, scan)? {
+                Some(batch) if batch.header.max_timestamp == entry.timestamp => Ok(true),
+                // A corrupt batch is no evidence against the index, and one derived from it would have its wrong timestamp.
+                Some(batch) => Ok(!scan.has_valid_crc(&batch)?),
+                None => Ok(false),
+            },
         }
     }
 
-    /// Uses `indexes` to find the header of the first batch that reaches `offset`. Returns `None` if the scan meets corruption.
-    fn header_of(
+    /// Uses `indexes` to find the first batch that reaches `offset`. Returns `None` if the scan meets corruption.
+    fn batch_of(
         indexes: &IndexView<'_>,
         offset: Offset,
         scan: &mut BatchScan,
-    ) -> Result<Option<BatchHeader>> {
+    ) -> Result<Option<Scanned>> {
         let floor = indexes.unchecked_floor_offset(offset)?;
         scan.move_to(floor.map_or(0, |e| u64::from(e.position)).min(scan.end()));
         loop {
             match scan.next_batch() {
                 Ok(Some(scanned)) if scanned.header.last_offset < offset => {}
-                Ok(found) => return Ok(found.map(|scanned| scanned.header)),
+                Ok(found) => return Ok(found),
                 Err(e) if e.is_corrupt_data() => return Ok(None),
                 Err(e) => return Err(e),
             }

@@ -237,9 +237,9 @@ impl Resync {
         let mut last = first;
         while last.end() < self.probe.end() && last.end() - first.position < LONG_RUN_BYTES {
             // An index entry proves that the run is top-level. Each check reads the index file, so only the first batches are checked.
-            // The run is then followed no further, and is taken to reach the end of the file.
+            // The run is then followed no further, and is taken to reach beyond any length that the corrupt batch states.
             if last.position - first.position < WINDOW_BYTES as u64 && is_indexed(&last) {
-                return Ok((self.probe.end(), true));
+                return Ok((u64::MAX, true));
             }
             let expected = last.header.last_offset.next();
             match self.probe.frame_at(last.end())? {

@@ -106,12 +106,6 @@ impl BatchScan {
         self
     }
 
-    /// Resets the read size to its minimum, so that the next read fetches little more than the caller asks for.
-    pub(super) fn without_reading_ahead(mut self) -> Self {
-        self.chunk_bytes = HEADERS_FIRST_BYTES;
-        self
-    }
-
     /// Lets the scan copy from a memory mapping of the file, if the user has enabled that ([`File::read_mapped`]).
     pub(super) fn mapped(mut self) -> Self {
         self.is_mapped = true;

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use super::entries::Around;
 use super::reader::DenseScan;
 use super::scan::BatchScan;
 use super::{Consumer, Extent, Segment, Step};
@@ -184,27 +183,16 @@ impl Segment {
         } = self.scan_to_time(target, start, end)?;
         // The fast path handles only *dense* batches: those of magic 2, without an offset gap before them or inside them.
         let mut dense = DenseScan::new(self.base_offset..limit, entry);
+        let mut is_intact = true;
         while let Some(scanned) = dense.next(&mut scan)? {
+            // A flipped timestamp would make the lookup skip the record, or return another one.
+            is_intact = scan.has_valid_crc(&scanned)?;
+            if !is_intact {
+                break;
+            }
             if scanned.header.max_timestamp < target {
                 continue;
             }
-            // If the records can be read without decoding, and only the start of the batch is buffered, search that part first. A match
-            // there saves a read. An error proves nothing, because the buffer may end inside a record.
-            //
-            // A match in the last record is not used. The buffer ends before the batch does, so it cannot hold the whole last record
-            // unless the batch is malformed. The search of the whole batch reports that.
-            let header = &scanned.header;
-            let buffered = scan.held_from(scanned.position);
-            if can_skim(header)
-                && buffered.len() < header.size_bytes as usize
-                && let Some(records) = buffered.get(HEADER_BYTES..)
-                && let Ok(Some((timestamp, offset))) = skim_to(header, records, target, start)
-                && offset < header.last_offset
-            {
-                return Ok(Some(record_time(header, timestamp, offset)));
-            }
-            // Search the whole batch. It almost certainly has the record, so the batches after it need not be read.
-            scan = scan.without_reading_ahead();
             let batch = scan.bytes_of(&scanned)?;
             if let Some((timestamp, offset)) =
                 first_reaching(&batch, target, start, max_body_bytes)?
@@ -213,11 +201,11 @@ impl Segment {
             }
         }
         // The fast path has searched up to the end of the segment.
-        if dense.is_complete(&scan) {
+        if is_intact && dense.is_complete(&scan) {
             return Ok(None);
         }
-        // The fast path met a batch that it cannot handle. Search again with the general reader.
-        let mut reader = self.reader_near(scan, from, limit, Consumer::Read)?;
+        // The fast path met a batch that it cannot handle. Search again with the general reader, which checks CRCs as a cursor does.
+        let mut reader = self.reader_near(scan, from, limit, Consumer::Cursor)?;
         loop {
             match reader.step_to(from)? {
                 Step::Batch(scanned) if scanned.header.max_timestamp < target => {}
@@ -245,20 +233,18 @@ impl Segment {
         // The largest timestamp that the entry may have. It drops below each entry that is rejected.
         let mut max = target;
         loop {
-            let (around, loaded) = self.with_indexes(|indexes| {
-                let around = indexes.search_times(|e| e.timestamp <= max)?;
-                Ok((around, around.before.filter(|e| indexes.is_loaded(*e))))
+            let (before, loaded) = self.with_indexes(|indexes| {
+                let before = indexes.search_times(|e| e.timestamp <= max)?.before;
+                Ok((before, before.filter(|e| indexes.is_loaded(*e))))
             })?;
-            let from = match around.before {
+            let from = match before {
                 // No record up to the entry's offset has a later timestamp than the entry. If that is below the target, skip them all.
                 Some(before) if before.timestamp < target => before.offset.saturating_next(),
                 Some(before) => before.offset,
                 None => self.base_offset,
             };
             let from = from.max(start);
-            // If an index entry points directly at the batch for `from`, the closure chooses how much of it to read first.
-            let (mut scan, entry) =
-                self.scan_to(from, end, |bytes| likely_bytes(&around, target, bytes))?;
+            let (mut scan, entry) = self.scan_to(from, end)?;
             match loaded {
                 Some(loaded) if !self.may_start_at(loaded, target, &mut scan)? => {
                     max = TimestampMs(loaded.timestamp.0 - 1);
@@ -412,25 +398,6 @@ fn skim_to(
     })
     .map_err(|e| e.at_offset(header.base_offset))?;
     Ok(hit)
-}
-
-/// Returns how many of the `bytes` between two index entries to read first: up to where `target` would be if timestamps were spread
-/// evenly, plus a margin of 1/32. Copying these bytes is most of the cost of a lookup.
-///
-/// `around.before` is the last time entry at or below the target, and `around.at` the one after it. Returns all `bytes` unless the
-/// target is strictly between two entries.
-fn likely_bytes(around: &Around<TimeEntry>, target: TimestampMs, bytes: u64) -> u64 {
-    match (around.before, around.at) {
-        (Some(before), Some(after)) if before.timestamp < target => {
-            let passed = target.0.abs_diff(before.timestamp.0);
-            let between = after.timestamp.0.abs_diff(before.timestamp.0);
-            let even = bytes
-                .checked_mul(passed)
-                .and_then(|n| n.checked_div(between));
-            even.map_or(bytes, |even| bytes.min(even + bytes / 32))
-        }
-        _ => bytes,
-    }
 }
 
 fn record_time(header: &BatchHeader, timestamp: TimestampMs, offset: Offset) -> RecordTime {

@@ -4,7 +4,7 @@ use klog::log::TimeTarget;
 use klog::manager::Access;
 use klog::types::TimestampMs;
 
-use crate::sample::{BATCH_BYTES, Disk, segment};
+use crate::sample::{BATCH_BYTES, Disk, END, segment};
 use crate::shell::run;
 use crate::support::engine::{Home, NOW, fill, scan, t0, v2};
 use crate::support::random::Random;
@@ -80,6 +80,41 @@ fn a_lookup_by_time_does_not_return_a_corrupt_offset() {
         |offset| only_log(&manager).offset_for_timestamp(TimeTarget::At(TimestampMs(NOW + offset)));
     assert_eq!(find(37).unwrap_err().resume_offset(), Some(39));
     assert_eq!(find(50).unwrap().unwrap().offset.0, 50);
+}
+
+#[test]
+fn a_flipped_bit_makes_no_lookup_by_time_return_another_record() {
+    let mut random = Random::from_env("times");
+    for _ in 0..200 {
+        let disk = Disk::healthy();
+        // The two timestamps of a header, or the one of its first record.
+        let field = [27..43, 64..65][random.below(2)].clone();
+        let at = random.below(10) * BATCH_BYTES + field.start + random.below(field.len());
+        let bit = 1 << random.below(8);
+        disk.edit(&segment(1, "log"), |bytes| bytes[at] ^= bit);
+        let manager = disk.open("salvage", Access::ReadOnly);
+        let log = only_log(&manager);
+        for offset in 0..END {
+            match log.offset_for_timestamp(TimeTarget::At(TimestampMs(NOW + offset))) {
+                Ok(found) => assert_eq!(found.unwrap().offset.0, offset, "byte {at}, bit {bit}"),
+                Err(e) => assert_eq!(e.position(), Some((at - at % BATCH_BYTES) as u64)),
+            }
+        }
+    }
+}
+
+#[test]
+fn a_batch_with_a_wrong_size_and_a_wrong_body_costs_only_its_own_records() {
+    for batch in 0..6 {
+        let disk = Disk::healthy();
+        disk.edit(&segment(1, "log"), |bytes| {
+            bytes[batch * BATCH_BYTES + 9] ^= 0x10;
+            bytes[batch * BATCH_BYTES + 300] ^= 1;
+        });
+        let seen = by_cursor(&only_log(&disk.open("truncate", Access::Own)));
+        let first = 30 + 3 * batch as i64;
+        assert_eq!(seen.offsets, all_but(&(first..first + 3)), "batch {batch}");
+    }
 }
 
 #[test]
