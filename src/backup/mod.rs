@@ -24,6 +24,7 @@ mod sources;
 mod stage;
 mod state;
 mod target;
+mod transactions;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -86,6 +87,8 @@ pub struct BackupOptions {
     pub overwrite: bool,
     /// Remove the logs that the source does not have, if everything else succeeds.
     pub prune: bool,
+    /// Succeed even if a running broker had a transaction in progress, of which the copy may have only a part.
+    pub allow_transactions: bool,
 }
 
 /// What a backup has done. It is complete only if no finding is [`FindingKind::Failed`].
@@ -148,7 +151,7 @@ pub fn copy_with(
 ) -> Result<(Vec<Copied>, Vec<Finding>)> {
     let options = BackupOptions {
         overwrite: on_conflict == OnConflict::Overwrite,
-        prune: false,
+        ..BackupOptions::default()
     };
     let done = Selection::in_dir(source, only).copy(fs, &[target.to_owned()], config, options)?;
     Ok((done.copied, done.findings))

@@ -21,7 +21,7 @@ use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::{marker, meta_properties};
 use crate::inspect::view::{Base, Listing, LiveDir, View, holders, partitions};
 use crate::inspect::{Selection, inventory};
-use crate::io::{EntryKind, FileSystem, ManualClock, ReadOnlyFs, exists};
+use crate::io::{Clock, EntryKind, FileSystem, ManualClock, ReadOnlyFs, SystemClock, exists};
 use crate::log::verdict::Policy;
 use crate::log::{
     CorruptionRules, Custody, DirHealth, Finding, FindingKind, LoadNotes, Log, Shared, Shutdown,
@@ -49,6 +49,8 @@ pub(super) struct Source {
 
 /// The sources of one round of a backup.
 pub(super) struct Sources<'a> {
+    /// The time before the first log was read.
+    pub(super) started: TimestampMs,
     pub(super) fs: Arc<dyn FileSystem>,
     /// The same files, each of which keeps its descriptor until it is dropped.
     pub(super) unpooled: Arc<dyn FileSystem>,
@@ -136,6 +138,7 @@ impl<'a> Sources<'a> {
         config: &'a Resolved,
     ) -> Result<(Self, Vec<Finding>)> {
         let Selection { dirs, only } = selection;
+        let started = SystemClock.now();
         let owners = dirs
             .iter()
             .map(|dir| Owner::of(&**base, dir))
@@ -174,6 +177,7 @@ impl<'a> Sources<'a> {
             bounds: None,
             listings: SortedMap::new(),
             is_overtaken: false,
+            started,
         };
         Ok((sources, findings))
     }

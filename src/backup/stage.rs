@@ -10,7 +10,7 @@ use super::deleted::Replaced;
 use super::sources::lost_tail;
 use super::state::{Entries, commits, epochs, snapshots};
 use super::target::{STAGED, TAIL, Target};
-use super::{Copied, OVERWRITE, Run, kraft, shortened};
+use super::{Copied, OVERWRITE, Run, failure, kraft, shortened, transactions};
 use crate::config::{LogConfig, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::manifest::LostSegment;
@@ -183,10 +183,13 @@ impl Run<'_> {
             synced_end,
             source,
         );
+        let (started, mut transaction) = (self.sources.started, None);
         let staged = stager.and_then(|mut stager| {
             self.sources.read(from, partition, |view, loaded| {
-                let staged =
-                    loaded.and_then(|(log, notes)| Ok((stager.attempt(view, &log)?, notes)));
+                let staged = loaded.and_then(|(log, notes)| {
+                    transaction = transactions::in_progress(view, &log, started);
+                    Ok((stager.attempt(view, &log)?, notes))
+                });
                 view.check().inspect_err(|_| stager.forget()).and(staged)
             })
         });
@@ -207,6 +210,16 @@ impl Run<'_> {
             status: (kind == FindingKind::Failed).then_some(ErrorKind::CorruptState),
             text,
         }));
+        if let Some(producer) = transaction.filter(|_| !self.options.allow_transactions) {
+            let text = format!(
+                "the copy is written, but may have half a transaction: that of producer {producer} was in progress; stop the \
+                 transactional producers or the broker and copy again, or accept this with `klog copy --allow-transactions`"
+            );
+            let error = Error::new(ErrorKind::Busy, text);
+            self.done
+                .findings
+                .push(failure(root, Some(partition), &error));
+        }
         Ok(Some(staged))
     }
 }

@@ -86,6 +86,7 @@ fn start_backup(
         let options = BackupOptions {
             overwrite: flags & KLOG_BACKUP_OVERWRITE != 0,
             prune: flags & KLOG_BACKUP_PRUNE != 0,
+            ..BackupOptions::default()
         };
         let (dir, target) = (
             path(dir.0, dir.1, "dir")?,

@@ -19,12 +19,10 @@ use crate::format::{dir_limit, incomplete, meta_properties, store_file};
 use crate::inspect::verify::kraft::{BOOTSTRAP, check_snapshot};
 use crate::inspect::view::{holders, partitions};
 use crate::inspect::{Selection, ensure_is_dir};
-use crate::io::{
-    Clock, EntryKind, FileSystem, SystemClock, absolute, exists, make_room_for_files, read_file,
-};
+use crate::io::{EntryKind, FileSystem, absolute, exists, make_room_for_files, read_file};
 use crate::log::{Finding, check_link};
 use crate::sorted::SortedSet;
-use crate::types::{ProducerId, TimestampMs, TopicPartition};
+use crate::types::{ProducerId, TopicPartition};
 
 /// Log directories as they were at one instant. Their segments are open, so their owner may delete or replace them.
 pub struct Capture {
@@ -33,8 +31,6 @@ pub struct Capture {
     /// In the order in which they were read.
     pub(super) logs: Vec<CapturedLog>,
     pub(super) findings: Vec<Finding>,
-    /// The time before the first log was read.
-    started: TimestampMs,
 }
 
 /// What a log directory has besides its logs and checkpoints.
@@ -56,7 +52,6 @@ impl Capture {
                 .map_err(|e| e.context("a backup keeps every segment open until it is written"))?;
         }
         for round in 1..=ROUNDS_MAX {
-            let started = SystemClock.now();
             let (mut sources, findings) = Sources::open(fs, &selection, config)?;
             sources.keep_segments_open();
             let mut capture = Self {
@@ -64,7 +59,6 @@ impl Capture {
                 dirs: Vec::new(),
                 logs: Vec::new(),
                 findings,
-                started,
             };
             sources.report(&mut capture.findings)?;
             sources.choose_instant(round > 1, &mut capture.findings)?;
@@ -93,9 +87,7 @@ impl Capture {
     pub fn transactions(&self) -> Vec<(TopicPartition, ProducerId)> {
         let mut found = Vec::new();
         for log in &self.logs {
-            if let Some((last_active, producer_id)) = log.last_transaction
-                && last_active >= self.started
-            {
+            if let Some(producer_id) = log.transaction {
                 found.push((log.partition.clone(), producer_id));
             }
         }

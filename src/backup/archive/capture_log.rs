@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::backup::failure;
 use crate::backup::sources::Sources;
 use crate::backup::state::{Entries, commits, epochs, snapshots};
+use crate::backup::{failure, transactions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::crc::crc32c;
 use crate::format::group_file::{self, Slot};
@@ -35,8 +35,8 @@ pub(super) struct CapturedLog {
     pub(super) from: usize,
     pub(super) partition: TopicPartition,
     pub(super) dir: PathBuf,
-    /// In a running broker, the producer whose transaction has ended last, and when. An open one has the greatest time.
-    pub(super) last_transaction: Option<(TimestampMs, ProducerId)>,
+    /// In a running broker, a producer whose transaction was in progress.
+    pub(super) transaction: Option<ProducerId>,
     /// The time of its latest change.
     pub(super) modified: TimestampMs,
     pub(super) files: Vec<(String, Content)>,
@@ -130,13 +130,14 @@ pub(super) fn capture_log(
     partition: &TopicPartition,
 ) -> Result<Option<(CapturedLog, Vec<Finding>)>> {
     let unpooled = Arc::clone(&sources.unpooled);
-    let root = &sources.selection.dirs[from];
+    let (root, started) = (&sources.selection.dirs[from], sources.started);
     sources.read(from, partition, |view, loaded| {
         let mut captured = CapturedLog::empty(view, from, partition)?;
         let mut findings = Vec::new();
         let read = loaded.and_then(|(log, notes)| {
             let has_lost_ends = notes.notes.iter().any(|note| note.0 == FindingKind::Failed);
             let damage = captured.add_loaded(view, &log, has_lost_ends, &unpooled)?;
+            captured.transaction = transactions::in_progress(view, &log, started);
             Ok((notes.notes, damage))
         });
         match read {
@@ -166,27 +167,6 @@ pub(super) fn capture_log(
     })
 }
 
-/// A transaction can be split between logs that are read at different times. It is then open in one of them, or has a marker that was
-/// written after the first was read. A marker has the broker's time, which becomes its producer's last timestamp.
-fn last_transaction(log: &Log) -> Option<(TimestampMs, ProducerId)> {
-    let (mut last, mut after) = (None, None);
-    loop {
-        let page = log.producers_after(after, 1000);
-        let Some((id, _)) = page.last() else {
-            return last;
-        };
-        after = Some(*id);
-        for (id, producer) in &page {
-            if producer.txn_first_offset.is_some() {
-                return Some((TimestampMs(i64::MAX), *id));
-            }
-            if producer.coordinator_epoch >= 0 {
-                last = last.max(Some((producer.last_timestamp, *id)));
-            }
-        }
-    }
-}
-
 impl CapturedLog {
     pub(super) fn bytes(&self) -> u64 {
         self.files.iter().map(|(_, content)| content.len()).sum()
@@ -207,7 +187,7 @@ impl CapturedLog {
             from,
             partition: partition.clone(),
             dir: view.dir.clone(),
-            last_transaction: None,
+            transaction: None,
             modified,
             files: Vec::new(),
             checkpoints: None,
@@ -234,9 +214,6 @@ impl CapturedLog {
     ) -> Result<Vec<Error>> {
         let offsets = log.start_offset()..log.end_offset();
         self.end = offsets.end;
-        if view.facts.is_live && log.config().rules.follows_kafka {
-            self.last_transaction = last_transaction(log);
-        }
         // After the view was taken, so that it includes whatever that lacks.
         let lost = lost_segments(view.files.base(), &view.dir, Evidence::LeftoverIndexes)?;
         self.add_segments(view, log, &lost)?;

@@ -191,6 +191,7 @@ pub extern "C" fn klog_store_backup(
             let options = BackupOptions {
                 overwrite: flags & KLOG_BACKUP_OVERWRITE != 0,
                 prune: flags & KLOG_BACKUP_PRUNE != 0,
+                ..BackupOptions::default()
             };
             store.backup(args::path(target, target_len, "target")?, options, patience)
         })

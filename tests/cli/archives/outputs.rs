@@ -73,10 +73,18 @@ fn a_transaction_in_progress_in_a_running_broker_fails_the_backup_but_keeps_the_
     fails(&shell, &backup, 1, "producer 7 was in progress in t-0");
     shell.run("klog restore --check a.tar");
     shell.run(&format!("{backup} --allow-transactions"));
+    let copy = format!(
+        "klog copy '{}' copy --config klog.defaults=kafka",
+        home.dir.display()
+    );
+    fails(&shell, &copy, 1, "producer 7 was in progress");
+    shell.run("klog verify copy");
+    shell.run(&format!("{copy} --allow-transactions"));
 
     // A marker from before the backup is harmless. A later one may be missing from a log that was read earlier.
     step("C 7/0 0").at(1000).append(&t0(&manager)).unwrap();
     shell.run(&backup);
+    shell.run(&copy);
     step("T 7/0 1+1").append(&t0(&manager)).unwrap();
     step("C 7/0 0")
         .at(i64::MAX / 2)

@@ -47,6 +47,9 @@ pub(crate) struct CopyArgs {
     /// Remove the logs in DST that SRC does not have, if everything else succeeds.
     #[arg(long, conflicts_with = "names")]
     prune: bool,
+    /// Exit with 0 even if a running broker had a transaction in progress, of which the copy may have only a part.
+    #[arg(long)]
+    allow_transactions: bool,
 }
 
 impl Verb for CopyArgs {
@@ -71,6 +74,7 @@ fn copy(args: &CopyArgs) -> Exit {
     select::check_not_elsewhere(&targets, &partitions, &config)?;
     let mut options = BackupOptions::default();
     (options.overwrite, options.prune) = (args.force, args.prune);
+    options.allow_transactions = args.allow_transactions;
     crate::store::lock(&targets)?;
     let done = progress::show("copying", || {
         selection.copy(&memory::files(), &targets, &config, options)
