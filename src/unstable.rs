@@ -7,6 +7,7 @@
 pub use crate::backup::archive::{Capture, EntryHeader, EntrySink, Receiver, Restore, Summary};
 pub use crate::backup::continuity::{Extent, Shortfall, shortfall};
 pub use crate::backup::local::check_is_local;
+pub use crate::cleaner::rewrite::without_records_below;
 pub use crate::cleaner::saved_copies::may_hold_key;
 pub use crate::format::manifest::LostSegment;
 pub use crate::format::store_file::{DeletedTopics, Identity, StoreFile};
@@ -16,6 +17,7 @@ pub use crate::io::process::{
     has_unread_output, ignore_file_size_signal, is_null_device, is_output_broken,
     is_signal_ignored, wait_for_input, was_closed,
 };
+pub use crate::io::standard_error::without_controls;
 pub use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 pub use crate::log::shell_word;
 pub use crate::manager::{check_all_named, check_mounted, lost_logs};

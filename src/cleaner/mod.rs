@@ -25,7 +25,7 @@ pub mod offset_map;
 mod output;
 pub mod pass;
 pub(crate) mod queue;
-mod rewrite;
+pub(crate) mod rewrite;
 pub(crate) mod saved_copies;
 mod source;
 pub(crate) mod split;

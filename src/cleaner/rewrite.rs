@@ -12,6 +12,8 @@
 //!
 //! Implements tests/spec/cleaner.md 6.5-6.9, 6.13 and docs/reference/compatibility.md D82.
 
+use std::borrow::Cow;
+
 use super::filter::{self, BatchRule, Fate, Kept, Outcome, RecordFacts, Retention};
 use super::offset_map::{KeyHash, OffsetMap};
 use super::pass::CHUNK_RECORDS;
@@ -439,6 +441,30 @@ impl Rewriter {
 }
 
 /// Adds a record to the new batch. If `base` is not set yet, the record's offset becomes the base offset.
+/// Returns the bytes of `batch` without its records below `start`, which are deleted. As in compaction, it keeps its range of offsets.
+pub fn without_records_below<'a>(batch: &Batch<'a>, start: Offset) -> Result<Cow<'a, [u8]>> {
+    let header = batch.header();
+    if !header.is_v2() || header.base_offset >= start || header.last_offset < start {
+        return Ok(Cow::Borrowed(batch.bytes()));
+    }
+    let (mut builder, mut decoder) = (BatchBuilder::new(), RecordDecoder::new());
+    if let Some(horizon) = header.delete_horizon() {
+        builder.set_delete_horizon(horizon);
+    }
+    decoder.begin(batch)?;
+    while let Some(record) = decoder.next(batch)? {
+        if record.offset >= start {
+            push(&mut builder, &mut Some(header.base_offset), &record)?;
+        }
+    }
+    let options = BatchOptions {
+        last_offset_delta: Some(header.last_offset_delta()),
+        codec: header.attributes.codec()?,
+        ..options_of(header, header.base_offset)
+    };
+    Ok(Cow::Owned(builder.finish(&options)?.to_vec()))
+}
+
 fn push(builder: &mut BatchBuilder, base: &mut Option<Offset>, record: &Record<'_>) -> Result<()> {
     let base = *base.get_or_insert(record.offset);
     let delta = i32::try_from(record.offset - base).map_err(|_| {

@@ -41,7 +41,7 @@ mod revoked;
 pub mod sim;
 pub(crate) mod socket;
 mod space;
-mod standard_error;
+pub(crate) mod standard_error;
 mod stream;
 pub(crate) mod sync;
 pub mod thread;

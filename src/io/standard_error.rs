@@ -14,7 +14,8 @@ const TURN_MS: u128 = 100;
 static IS_PRINTING: AtomicBool = AtomicBool::new(false);
 
 /// Replaces each control character by `\u00NN`, so that `text` can neither steer a terminal nor add a line to a log.
-pub(crate) fn without_controls(text: &str) -> String {
+#[must_use]
+pub fn without_controls(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     for character in text.chars() {
         if character.is_control() {

@@ -51,6 +51,22 @@ fn delete_records_raises_the_start_and_frees_the_disk() {
 }
 
 #[test]
+fn a_raw_copy_brings_no_deleted_record_back() {
+    let shell = Shell::on("klog-0.1.0");
+    for codec in ["uncompressed", "zstd"] {
+        let copied = shell.run(&format!(
+            "rm -rf a b
+            seq 0 99 | klog append a t-0 --create --template %V --config t:compression.type={codec} >/dev/null
+            klog delete-records a t-0 --before 97 --apply >/dev/null
+            klog cat a t-0 --format raw | klog append b t-0 --create --format raw >/dev/null
+            klog verify b >/dev/null
+            klog cat b t-0 --template %o=%V"
+        ));
+        assert_eq!(copied, "97=97\n98=98\n99=99\n", "{codec}");
+    }
+}
+
+#[test]
 fn delete_records_by_time_is_not_stopped_by_a_marker() {
     let shell = Shell::on("kafka-4.4.0-broker");
     let first =

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use klog::log::{Finding, FindingKind};
+use klog::unstable::without_controls;
 
 /// The verbs with which the load report starts a statement about a change.
 const VERBS: [(&str, &str); 12] = [
@@ -95,7 +96,8 @@ fn print_findings(findings: &[Finding], words: fn(&Finding) -> (&'static str, St
             None => finding.dir.display().to_string(),
         };
         let (label, text) = words(finding);
-        eprintln!("klog: {label}: {place}: {text}");
+        let line = format!("klog: {label}: {place}: {text}");
+        eprintln!("{}", without_controls(&line));
     }
     if findings
         .iter()

@@ -14,7 +14,9 @@ use klog::format::batches::Batches;
 use klog::format::record::Record;
 use klog::log::{Cursor, FirstBatch, Isolation, Log, ReadOptions};
 use klog::types::Offset;
-use klog::unstable::{check_can_commit, expired_times, is_dead_letter_queue};
+use klog::unstable::{
+    check_can_commit, expired_times, is_dead_letter_queue, without_records_below,
+};
 use klog::{Manager, WriteDurability};
 
 use crate::options::args::Place;
@@ -466,9 +468,8 @@ impl<W: Write> Printer<W> {
                 if batch.header().is_v2() && batch.header().base_offset >= reader.range.upto {
                     return Ok(());
                 }
-                self.out
-                    .write_all(batch.bytes())
-                    .map_err(|e| output_error(&e))?;
+                let bytes = without_records_below(&batch, log.start_offset())?;
+                self.out.write_all(&bytes).map_err(|e| output_error(&e))?;
             }
             if let Err(e) = batches.next_batch() {
                 if next < reader.range.upto {
