@@ -12,6 +12,9 @@
 #include <new>
 #include <thread>
 
+#include <poll.h>
+#include <unistd.h>
+
 #include "klog_data.hpp"
 #include "klog_status.hpp"
 
@@ -86,9 +89,11 @@ private:
     LoggedFailures skipped_;
 };
 
-/** Without a sink, the warning goes to standard error like those of the library. */
+/** Without a sink, the warning goes to standard error like those of the library: not if that is full, or its reader has gone. */
 inline void warn(WarningSink *sink, const std::string &text) {
     if (sink != nullptr) return sink->warn(text);
+    pollfd output{STDERR_FILENO, POLLOUT, 0};
+    if (::poll(&output, 1, 0) != 1 || output.revents != POLLOUT) return;
     static_cast<void>(std::fputs(("klog: " + text + "\n").c_str(), stderr));
 }
 
