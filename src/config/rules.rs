@@ -38,7 +38,7 @@ pub(crate) struct LogRules {
     pub(crate) counts_on_merging: bool,
     /// A first segment that compaction has emptied is deleted, so that a log without keys takes no more space than a new one.
     pub(crate) deletes_emptied_segment: bool,
-    /// The manager does not warn of exceeded limits, lost segments and removed tombstones, because the store that owns the log does.
+    /// The manager does not warn of exceeded limits and lost segments, because the store that owns the log does.
     pub(crate) leaves_warnings_to_store: bool,
     /// The roll size follows from `retention.bytes`, and in a compacted log from its size, so that the log keeps to its bound.
     pub(crate) derives_roll_size: bool,

@@ -657,7 +657,9 @@ impl Manager {
 
     /// Durably deletes the position of `group` in `log`, if it has one.
     pub fn delete_offset(&self, log: &Log, group: &str) -> Result<()> {
-        self.store_position(log, group, None, WriteDurability::Synced)
+        self.store_position(log, group, None, WriteDurability::Synced)?;
+        log.forget_checked_tombstones(group);
+        Ok(())
     }
 
     /// Returns the position of `group` in `log`. If the log was shortened or its records were replaced, the position is

@@ -50,6 +50,7 @@ mod space_waits;
 mod stalls;
 mod subscriptions;
 mod takeover;
+mod tombstones;
 mod topics;
 mod transactions;
 mod unique;

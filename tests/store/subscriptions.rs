@@ -10,6 +10,8 @@ use klog::store::{
 use klog::{CancelToken, ErrorKind, Offset, Patience, Store, TimestampMs};
 
 use crate::setup::*;
+use crate::support::engine::{Home, t0};
+use crate::support::producing::step;
 
 #[test]
 fn an_acknowledgement_covers_the_earlier_records_and_can_be_repeated() {
@@ -80,6 +82,30 @@ fn a_reader_starts_and_stops_where_it_asks() {
         assert_eq!(texts(&bounded.receive_many(9, NOW).unwrap()), "10 20 30");
         fails(bounded.receive(&soon()), ErrorKind::End, "");
     });
+}
+
+#[test]
+fn an_open_transaction_is_not_the_end_of_a_reader() {
+    let home = Home::new().with_klog_defaults();
+    let manager = home.open();
+    for text in ["P 1", "T 7/0 0+1", "P 1"] {
+        step(text).append(&t0(&manager)).unwrap();
+    }
+    let options = with(|options: &mut StoreOptions| options.read_only = true);
+    let store = Store::open_with(&home.dir, &options, &soon()).unwrap();
+    let bounded = reader(&store.named("t"), |options| options.stop_at_end = true);
+    assert_eq!(bounded.receive(&soon()).unwrap().offset, Offset(0));
+    fails(
+        bounded.receive(&soon()),
+        ErrorKind::WouldBlock,
+        "producer 7",
+    );
+
+    for text in ["A 7/0 0", "P 1"] {
+        step(text).append(&t0(&manager)).unwrap();
+    }
+    assert_eq!(bounded.receive(&soon()).unwrap().offset, Offset(2));
+    fails(bounded.receive(&soon()), ErrorKind::End, "");
 }
 
 #[test]

@@ -3,15 +3,17 @@
 //! Such a group may have read the key's value, and would keep it for ever. So before the cleaner removes tombstones, it stores their last
 //! offset and the time in `klog.properties`. A group whose position is at or below that offset fails once:
 //!
-//! - at the next call of its open cursor;
+//! - at the next call of its open cursor, or in a store at its next fetch;
 //! - or when it resumes, if its commit is not later than that time.
 //!
 //! So a commit's time says whether the group knew of the removal. The stored time is not before any earlier commit, whatever the clock has
 //! done. A commit that follows the removal gets a later time only if the group knew of it.
 
+use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::log_properties::{self, RemovedTombstones};
 use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::format::timer;
 use crate::io::sync::Mutex;
 use crate::log::{Log, PropertiesFile};
 use crate::sorted::SortedMap;
@@ -31,10 +33,10 @@ struct Known {
 impl Log {
     /// Whether the log keeps track of removed tombstones.
     pub(crate) fn reports_removed_tombstones(&self) -> bool {
-        let rules = self.config().rules;
-        !rules.follows_kafka
-            && !rules.leaves_warnings_to_store
-            && &*self.partition().topic != OFFSETS_TOPIC
+        let config = self.config();
+        !config.rules.follows_kafka
+            && config.kind().is_none_or(|kind| kind == TopicKind::Table)
+            && ![OFFSETS_TOPIC, timer::TOPIC].contains(&&*self.partition().topic)
     }
 
     /// Reads the latest removal from the file, because the owner may be another process. A corrupt file knows of none.
@@ -64,9 +66,27 @@ impl Log {
         removals.checked.insert(group.to_owned(), removed);
     }
 
+    /// Must follow the deletion of `group`. A new group of that name has missed nothing.
+    pub(crate) fn forget_checked_tombstones(&self, group: &str) {
+        self.removals().0.lock().checked.remove(group);
+    }
+
     /// Whether this process has yet to learn which removal `group` knows of.
     pub(crate) fn has_unchecked_tombstones(&self, group: &str) -> bool {
         self.reports_removed_tombstones() && !self.removals().0.lock().checked.contains_key(group)
+    }
+
+    /// Fails if `group` reads at `position`, ahead of tombstones of whose removal it does not know. From then on it knows.
+    pub(crate) fn check_tombstones(&self, group: &str, position: Offset) -> Result<()> {
+        let mut removals = self.removals().0.lock();
+        let Some(latest) = removals.latest else {
+            return Ok(());
+        };
+        if position > latest.last_offset || removals.checked.get(group) == Some(&Some(latest)) {
+            return Ok(());
+        }
+        removals.checked.insert(group.to_owned(), Some(latest));
+        self.missed_tombstones(latest, position).map_or(Ok(()), Err)
     }
 
     /// The time for a commit of `position` by `group`.

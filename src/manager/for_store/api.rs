@@ -132,6 +132,13 @@ impl Manager {
         path.map_or(Ok(false), |path| crate::io::exists(&**self.disk(), &path))
     }
 
+    /// Fails once if compaction has removed a tombstone that `group`, which reads at `position`, has not seen.
+    pub(crate) fn check_tombstones(&self, log: &Log, group: &str, position: Offset) -> Result<()> {
+        self.groups.recall_tombstones(log, group);
+        log.check_tombstones(group, position)
+            .map_err(|e| e.context(format_args!("group {group}")))
+    }
+
     /// Appends a commit and notes as one batch, and keeps the group's other notes. Returns the log that the caller must sync.
     pub(crate) fn commit_noted(
         &self,

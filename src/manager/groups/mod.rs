@@ -322,6 +322,7 @@ impl Groups {
             self.absent_files.ensure(log.partition(), group, || {
                 self.take_over(log, group, create)
             })?;
+            self.recall_tombstones(log, group);
         }
         self.ensure_offsets_log(log, create)?;
         let mut state = self.store.lock();

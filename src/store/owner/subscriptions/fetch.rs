@@ -91,6 +91,10 @@ impl Subscriptions {
                 max_age: MaxAge::of(log),
             };
             failure = self.cursors.read(log, place, bounds, &mut records).err();
+            // This follows the read, which a removal may have overlapped.
+            if let Some(handle) = handle.as_ref().filter(|_| log.reports_removed_tombstones()) {
+                self.check_tombstones(handle, &before)?;
+            }
             if reader.group.is_none()
                 && reader.options.start == Start::Earliest
                 && records.len() > count
@@ -149,9 +153,40 @@ impl Subscriptions {
             _ if has_moved => Ok(Reply::Records { records, progress }),
             Some(error) => Err(error),
             None if is_at_end => Err(at_end()),
-            None => self.wait(&topic, session, version, None),
+            None => {
+                check_not_held_back(&topic, &progress)?;
+                self.wait(&topic, session, version, None)
+            }
         }
     }
+
+    /// Fails once if compaction has removed a tombstone that the group has not seen from `place` on.
+    fn check_tombstones(&self, handle: &GroupHandle<'_>, place: &Place) -> Result<()> {
+        let (group, manager) = (handle.stored(), self.context.manager());
+        let log = &group.topic().logs()[place.log_index as usize];
+        let checked = manager.check_tombstones(log, group.name(), place.offset);
+        if checked.is_err() {
+            // A commit after the removal tells the next owner that the group knows of it. Without one, that only repeats the error.
+            let _locked = handle.lock();
+            if let Ok(noted) = group.read_in(log) {
+                let _ = group.store(log, noted.position, &[]);
+            }
+        }
+        checked
+    }
+}
+
+/// Fails if an open transaction keeps a subscription from its end. An endless one waits for the transaction.
+fn check_not_held_back(topic: &Topic, progress: &Progress) -> Result<()> {
+    for place in &progress.places {
+        if place.offset < place.end
+            && place.end != Offset::MAX
+            && let Some(log) = topic.logs().get(place.log_index as usize)
+        {
+            log.check_decided(place.offset)?;
+        }
+    }
+    Ok(())
 }
 
 /// Whether a member gets records now. One member of a group at a time does, and the others wait until that one has gone.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use once_cell::sync::OnceCell;
 
 use crate::error::{Error, Result};
+use crate::log::Isolation;
 use crate::store::Start;
 use crate::store::owner::context::Context;
 use crate::store::owner::groups::Groups;
@@ -91,11 +92,14 @@ impl Subscriptions {
             ..Progress::default()
         };
         for (log_index, log) in (0..).zip(topic.logs()) {
-            let end = if options.stop_at_end {
-                start_of(log, Start::Latest)?
-            } else {
-                Offset::MAX
-            };
+            let mut end = Offset::MAX;
+            if options.stop_at_end {
+                end = start_of(log, Start::Latest)?;
+                if log.check_decided(end).is_err() {
+                    // An open transaction is not the end. A fetch fails there until it is decided.
+                    end = log.readable_end(Isolation::HighWatermark);
+                }
+            }
             progress.places.push(Place {
                 log_index,
                 offset: start_of(log, options.start)?,
