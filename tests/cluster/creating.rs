@@ -1,8 +1,11 @@
 //! The configuration of the topics that `klog push --create` creates.
 
+use klog::TopicKind::History;
 use klog::io::{Clock, SystemClock};
+use klog::store::{Message, Setting};
 
 use crate::site::Site;
+use crate::stores::{WAIT, declare, open};
 use crate::support::engine::{append, log, rec};
 
 #[test]
@@ -67,4 +70,51 @@ fn a_log_without_an_age_limit_keeps_its_old_records_in_the_cluster() {
     site.expect_no_warning("push d -b --create");
     assert_eq!(site.overrides("ageless"), "retention.ms=-1");
     site.assert_committed("ageless-0", "old");
+}
+
+#[test]
+fn records_that_the_target_would_delete_at_once_are_not_sent() {
+    let site = Site::new();
+    site.append("d", "perishing-0", "a b");
+    site.run("config d perishing --set retention.ms=1d");
+    site.append("d", "cramped-0", "c");
+    site.kafka("create cramped 1 retention.bytes=10");
+    site.append("d", "durable-0", "d");
+    let parts = [
+        "the retention of perishing-0 would delete records",
+        "retention.ms is 1 d",
+        "--topic perishing --add-config retention.ms=-1",
+        "retention.bytes is 10 B",
+    ];
+    site.expect_all("push d -b --create", 1, &parts);
+    site.expect("push d perishing -b --follow", 1, parts[0]);
+    site.assert_committed("durable-0", "d");
+    let unsent = ["perishing-0 next=0 ", "cramped-0 next=0 "];
+    site.expect_all("push d -b --status", 0, &unsent);
+    site.expect_all(
+        "push d -b --continue-after refused",
+        0,
+        &[parts[0], "perishing-0 records=2 "],
+    );
+    site.expect_no_warning("push d -b");
+}
+
+#[test]
+fn records_beyond_the_maximum_age_of_a_store_are_no_loss() {
+    let site = Site::new();
+    let store = open(&site, "d");
+    let topic = declare(&store, "aging", History, |options| {
+        options.max_age_ms = Setting::Limit(3_600_000);
+    });
+    let mut expired = Message::new("k", "expired");
+    expired.timestamp = Some(SystemClock.now().0 - 7_200_000);
+    let messages = vec![expired, Message::new("k", "fresh")];
+    topic.send_all(messages, WAIT).unwrap();
+    site.kafka("create aging-fast 1 retention.ms=60000");
+    site.expect(
+        "push d -b --rename aging=aging-fast",
+        1,
+        "would delete records",
+    );
+    site.expect("push d -b --create", 0, "aging-0 records=2 ");
 }

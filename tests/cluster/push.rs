@@ -66,8 +66,7 @@ fn push_then_pull_over_sasl_ssl_gives_the_same_records() {
 fn sources_share_a_topic_and_groups_resume_at_the_right_record() {
     let site = Site::new();
     site.append("other", "shops-0", "x y");
-    site.run("config other shops --set retention.ms=1d");
-    site.expect("push other -b --create", 0, "retention.ms is 1 d");
+    site.run("push other -b --create");
     site.append("d", "shop-0", "a same");
     site.run("push d -b --rename shop=shops");
     site.append("d", "shop-0", "same same b");

@@ -97,7 +97,7 @@ pub(super) enum Loss {
     Deleted,
     /// The log or the target topic was re-created: send all that the log holds.
     Recreated,
-    /// The cluster refuses a record: skip it.
+    /// The cluster refuses a record: skip it. Or its retention would delete records at once: send them.
     Refused,
     /// The store's state has topics, segments or timers that are not named or are missing: replace it all the same.
     Omitted,

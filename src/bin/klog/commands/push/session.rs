@@ -7,6 +7,7 @@ use std::time::Duration;
 use klog::error::{Error, ErrorKind};
 use klog::log::Log;
 
+use super::args::Loss;
 use super::refusal::Suspect;
 use super::resume::{self, Known};
 use super::round::TRANSACTION_BYTES_MIN;
@@ -254,7 +255,7 @@ impl Pusher<'_> {
             ids: &ids,
         };
         if self.claimed.is_none() {
-            self.check_before_claim(&known, streams.clone(), stuck.clone())?;
+            self.check_before_claim(&known, &configs, streams.clone(), stuck.clone())?;
         }
         let (sender, claim_offset) = self.claim(&ledger, &source, &configs, &ids)?;
         let ledger = Ledger::read_to(&reader, &self.progress_log, claim_offset)?;
@@ -265,6 +266,7 @@ impl Pusher<'_> {
         self.refusal(&ledger, &source)?.map_or(Ok(()), Err)?;
         let baseline = self.check_replacement(&ledger, &source, lacks_timers)?;
         self.resume(&known, &mut streams)?;
+        self.check_retention(&mut streams, &configs);
         resume::warn(&streams, self.args.connect.follow);
         set_aside(&mut streams, &mut stuck);
         if !has_topic(&streams) {
@@ -330,11 +332,23 @@ impl Pusher<'_> {
         Ok(source)
     }
 
+    /// Marks the resumed streams as stuck whose targets would delete their records at once, unless that is accepted.
+    fn check_retention(&self, streams: &mut [Stream], configs: &BTreeMap<String, TopicConfig>) {
+        for stream in streams.iter_mut().filter(|s| s.problems.stuck.is_none()) {
+            match targets::check_retention(stream, &configs[&*stream.target.topic]) {
+                Err(error) if self.args.continue_after.contains(&Loss::Refused) => {
+                    stream.problems.warnings.push(error.to_string());
+                }
+                checked => stream.problems.stuck = checked.err(),
+            }
+        }
+    }
+
     /// Completes the streams that were resumed, and warns of their targets.
     fn prepare_streams(&self, streams: &mut [Stream], configs: &BTreeMap<String, TopicConfig>) {
         for stream in streams {
             let config = &configs[&*stream.target.topic];
-            targets::warn_of_retention(stream, config);
+            targets::warn_of_timestamps(stream, config);
             targets::warn_of_kind(stream, config);
             stream.problems.suspect = self.suspects.get(stream.log.partition()).cloned();
         }
@@ -345,11 +359,13 @@ impl Pusher<'_> {
     fn check_before_claim(
         &self,
         known: &Known<'_>,
+        configs: &BTreeMap<String, TopicConfig>,
         mut streams: Vec<Stream>,
         mut stuck: Stuck,
     ) -> Outcome<()> {
         self.refresh()?;
         self.resume(known, &mut streams)?;
+        self.check_retention(&mut streams, configs);
         set_aside(&mut streams, &mut stuck);
         let claim = known.ledger.claim(known.source);
         if !has_topic(&streams) {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog::error::{Error, ErrorKind};
+use klog::error::{Error, ErrorKind, Result};
 use klog::types::{Offset, TimestampMs, TopicPartition};
 use klog::unstable::{home_topic, is_dead_letter_queue};
 use rdkafka::consumer::Consumer;
@@ -12,6 +12,7 @@ use super::args::PushArgs;
 use super::stream::{Stream, target_of};
 use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome, fatal};
+use crate::cluster::fingerprint::in_range;
 use crate::cluster::native::{Operation, TopicIds};
 use crate::cluster::new_topic;
 use crate::cluster::topics::{TopicConfig, Topics, first_allowed};
@@ -207,38 +208,44 @@ pub(super) fn warn_of_kind(stream: &Stream, config: &TopicConfig) {
     }
 }
 
-pub(super) fn warn_of_retention(stream: &Stream, config: &TopicConfig) {
-    let (topic, log) = (&stream.target.topic, &stream.log);
-    let Some(Ok(first)) =
-        crate::cluster::fingerprint::in_range(log, stream.progress.next..Offset::MAX).next()
-    else {
-        return;
+/// Fails if the target's retention would delete unsent records of a resumed stream as soon as they arrive.
+pub(super) fn check_retention(stream: &Stream, config: &TopicConfig) -> Result<()> {
+    let log = &stream.log;
+    let Some(Ok(first)) = in_range(log, stream.progress.next..Offset::MAX).next() else {
+        return Ok(());
     };
-    let keeps_time = config
-        .get("message.timestamp.type")
-        .is_none_or(|kind| kind == "CreateTime");
-    if !keeps_time {
+    // A store keeps expired records until their whole segment has expired, but no longer delivers them.
+    let max_age = log.config().kind().and(log.config().retention_ms);
+    let covers_max_age = max_age.is_some_and(|age| config.number("retention.ms") >= Some(age));
+    let oldest = (keeps_time(config) && !covers_max_age).then_some(TimestampMs(first.timestamp));
+    let bytes = match stream.progress.last {
+        None => log.info().bytes,
+        Some(_) => 0,
+    };
+    let Some(why) = expiry::exceeded(|key| config.get(key), oldest, bytes) else {
+        return Ok(());
+    };
+    Err(Error::invalid_argument(format!(
+        "the retention of {} would delete records of {} as soon as they arrive: {why}. --continue-after refused accepts that. To keep them, run: {}",
+        stream.target,
+        log.partition(),
+        expiry::remedy(&stream.target.topic)
+    )))
+}
+
+fn keeps_time(config: &TopicConfig) -> bool {
+    let kind = config.get("message.timestamp.type");
+    kind.is_none_or(|kind| kind == "CreateTime")
+}
+
+pub(super) fn warn_of_timestamps(stream: &Stream, config: &TopicConfig) {
+    let topic = &stream.target.topic;
+    if !keeps_time(config) && stream.unsent() > 0 {
         warn_once(
             &format!("{topic} time"),
             format_args!(
                 "topic {topic} uses LogAppendTime, so the cluster replaces the timestamps"
             ),
-        );
-    }
-    let bytes = if stream.progress.last.is_none() {
-        log.info().bytes
-    } else {
-        0
-    };
-    if let Some(why) = expiry::exceeded(
-        |key| config.get(key),
-        keeps_time.then_some(TimestampMs(first.timestamp)),
-        bytes,
-    ) {
-        eprintln!(
-            "klog: warning: the cluster will soon delete records pushed to {}: {why}. To keep them, stop the push and run: {}. Then send deleted records again with a new --source NAME",
-            stream.target,
-            expiry::remedy(topic)
         );
     }
 }
