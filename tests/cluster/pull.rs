@@ -79,17 +79,20 @@ fn pull_keeps_offsets_resumes_and_reports_gaps_and_re_creation() {
 }
 
 #[test]
-fn pull_warns_of_an_open_transaction() {
+fn pull_waits_for_an_open_transaction_and_fails_if_it_stays_open() {
     if skip::is_skipped("kcat") {
         return;
     }
     let site = Site::new();
     site.kafka("create pending 1");
+    site.kafka("put pending-0 k before");
+    site.kafka("create prompt 1");
+    site.kafka("put prompt-0 k other");
     let arguments = "-F /dev/null -P -t pending -X transactional.id=pending -m 60 -b";
     let mut kcat = Command::new("kcat");
     kcat.args(arguments.split(' ')).arg(&site.servers);
     // It commits at the end of its input.
-    let kcat = Background(kcat.stdin(Stdio::piped()).spawn().unwrap());
+    let mut kcat = Background(kcat.stdin(Stdio::piped()).spawn().unwrap());
     let lines = format!("{:999}\n", "v").repeat(20);
     kcat.0
         .stdin
@@ -97,12 +100,22 @@ fn pull_warns_of_an_open_transaction() {
         .unwrap()
         .write_all(lines.as_bytes())
         .unwrap();
-    wait_until(|| !site.kafka("consume pending-0 read_uncommitted").is_empty());
-    site.expect(
-        "pull d pending -b",
-        0,
-        "an open transaction holds back the records from offset 0 on",
+    wait_until(|| site.kafka("consume pending-0 read_uncommitted").len() > 1);
+    site.expect_all(
+        "pull d pending prompt -b --timeout 5s",
+        1,
+        &[
+            "an open transaction holds back the records of pending-0 from offset 1 on",
+            "pending-0 records=1 ",
+            "prompt-0 records=1 ",
+        ],
     );
+    let mut pull = site.spawn("pull d pending -b");
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    assert!(pull.0.try_wait().unwrap().is_none(), "{}", site.errors());
+    drop(kcat.0.stdin.take());
+    assert!(pull.0.wait().unwrap().success(), "{}", site.errors());
+    assert_eq!(site.run("cat d pending --template %o").lines().count(), 21);
 }
 
 #[test]

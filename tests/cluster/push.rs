@@ -9,6 +9,7 @@ use klog::types::Offset;
 use crate::harness::wait_until;
 use crate::site::{PASSWORD, Site};
 use crate::support::engine::log;
+use crate::support::producing::step;
 use crate::support::{fixture, tree};
 
 #[test]
@@ -19,13 +20,11 @@ fn push_then_pull_over_sasl_ssl_gives_the_same_records() {
     // Compaction in the cluster would change the records before they are compared.
     site.kafka("create compacted 1");
     let before = tree::times(&site.path("d"));
-    site.expect(
-        &format!("push d {TOPICS} -F secure --create"),
-        0,
-        "payments-0: an open transaction holds back",
-    );
+    let push = format!("push d {TOPICS} -F secure --timeout 10s");
+    let open = "payments-0: the open transaction of producer ";
+    site.expect(&format!("{push} --create"), 1, open);
     assert!(
-        site.run(&format!("push d {TOPICS} -F secure"))
+        site.expect(&push, 1, open)
             .lines()
             .all(|line| line.contains(" records=0 "))
     );
@@ -319,4 +318,32 @@ fn a_replica_is_pushed_up_to_its_high_watermark() {
     site.run("config d replica --release-high-watermark");
     site.expect_no_warning("push d -b");
     site.assert_committed("replica-0", "a b c d");
+}
+
+#[test]
+fn a_single_push_waits_for_the_transactions_that_were_open_at_its_start() {
+    let site = Site::new();
+    site.append("d", "undecided-0", "a");
+    let owner = site.home("d").open();
+    let log = log(&owner, "undecided-0");
+    step("T 7/0 0+1").at_offsets(&log, 1, 1);
+    site.expect_all(
+        "push d -b --create --timeout 5s",
+        1,
+        &[
+            "undecided-0: the open transaction of producer 7 holds back the records from offset 1 on",
+            "undecided-0 records=1 next=1",
+        ],
+    );
+
+    step("C 7/0 0").at_offsets(&log, 2, 2);
+    step("T 8/0 0+1").at_offsets(&log, 3, 3);
+    let mut push = site.spawn("push d -b --timeout 5m");
+    site.wait_for(&mut push, "push d -b --status", "undecided-0 next=3 ");
+    // This one begins after the start, and stays open.
+    step("T 9/0 0+1").at_offsets(&log, 4, 4);
+    step("C 8/0 0").at_offsets(&log, 5, 5);
+    wait_until(|| push.0.try_wait().unwrap().is_some());
+    assert!(push.0.wait().unwrap().success(), "{}", site.errors());
+    site.expect("push d -b --status", 0, "undecided-0 next=4 ");
 }

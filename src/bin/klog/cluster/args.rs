@@ -19,7 +19,8 @@ pub(crate) struct ConnectArgs {
     /// Set a librdkafka property. A password leaves the process's arguments at its start; a file keeps it out of the shell's history too.
     #[arg(long, short = 'X', value_name = "KEY=VALUE")]
     pub(crate) client_property: Vec<String>,
-    /// Give up when the cluster makes no progress for this long; with --follow, reconnect.
+    /// Give up when the cluster makes no progress for this long; with --follow, reconnect. A single run also waits this long for
+    /// an open transaction that holds records back.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = timeout)]
     pub(crate) timeout: Duration,
     /// Keep copying new records and partitions, and wait out outages, until interrupted.

@@ -169,10 +169,10 @@ impl Puller<'_> {
             client.check_allowed(name, &[Operation::Read])?;
         }
         // One topic at a time, because rdkafka reports the end of a partition without its topic.
-        let at_once = if self.args.connect.follow {
-            names.len()
+        let (at_once, blocked) = if self.args.connect.follow {
+            (names.len(), Vec::new())
         } else {
-            1
+            (1, self.await_transactions(&client, &names)?)
         };
         loop {
             for names in names.chunks(at_once) {
@@ -182,7 +182,7 @@ impl Puller<'_> {
                 pulled_groups::copy(&client, &self.manager, &names)?;
             }
             if !self.args.connect.follow {
-                return Ok(());
+                return self.check_reached(&blocked);
             }
         }
     }
@@ -252,23 +252,55 @@ impl Puller<'_> {
                     .try_for_each(|copy| copy.log.assign_topic_id(id))?;
             }
         }
-        if !self.args.connect.follow {
-            self.warn_of_open_transactions(client, &copies)?;
-        }
         client.assign(&[])
     }
 
-    fn warn_of_open_transactions(&self, client: &Client, copies: &Copies<'_>) -> Outcome<()> {
+    /// Waits for the transactions that are open now. Returns the partitions in which one has outlasted the timeout, each with the end
+    /// that it had before the wait.
+    fn await_transactions(
+        &self,
+        client: &Client,
+        names: &[&str],
+    ) -> Outcome<Vec<(TopicPartition, i64)>> {
         let uncommitted = Client::new(self.settings, &[("isolation.level", "read_uncommitted")])?;
-        for copy in copies.values().flatten() {
-            let (name, next) = (copy.log.partition(), copy.next);
-            if uncommitted.range(name)?.1 > next.0 && client.range(name)?.1 <= next.0 {
-                eprintln!(
-                    "klog: warning: {name}: an open transaction holds back the records from offset {next} on"
-                );
+        let (mut ends, mut blocked) = (Vec::new(), Vec::new());
+        for &name in names {
+            for index in 0..client.partitions(name)?.unwrap_or(0) {
+                let partition = TopicPartition::new(name, index);
+                let end = uncommitted.range(&partition)?.1;
+                ends.push((partition, end));
             }
         }
-        Ok(())
+        let waiting = Stopwatch::start();
+        for (partition, end) in ends {
+            while client.range(&partition)?.1 < end {
+                if waiting.elapsed() >= client.timeout {
+                    blocked.push((partition, end));
+                    break;
+                }
+                std::thread::park_timeout(POLL);
+            }
+        }
+        Ok(blocked)
+    }
+
+    /// Fails unless the copies have reached the ends that [`Self::await_transactions`] has returned.
+    fn check_reached(&self, ends: &[(TopicPartition, i64)]) -> Outcome<()> {
+        let mut held = Vec::new();
+        for (partition, end) in ends {
+            let next = self.manager.log(partition)?.end_offset();
+            if next.0 < *end {
+                held.push(format!("{partition} from offset {next} on"));
+            }
+        }
+        if held.is_empty() {
+            return Ok(());
+        }
+        let text = format!(
+            "an open transaction holds back the records of {}. Pull again when it has ended, or raise --timeout. `kafka-transactions.sh describe-producers` names its producer",
+            held.join(", ")
+        );
+        fatal(ErrorKind::WouldBlock, text)
     }
 
     /// The offsets that each partition of a topic holds in the cluster.

@@ -82,10 +82,12 @@ fn push(args: &PushArgs) -> Exit {
     // From here on, librdkafka's queue bounds the memory.
     memory::lift();
     let place = place_of(&dirs[0])?;
+    let end_of = |log: &Arc<Log>| (log.partition().clone(), log.end_offset());
     let mut pusher = Pusher {
         args,
         settings: &settings,
         warnings: Warnings::of(&manager, warnings::Topics::None)?,
+        first_ends: manager.logs().iter().map(end_of).collect(),
         manager,
         progress_log: TopicPartition::new(args.progress_topic.as_str(), 0),
         id: claim_id(&place)?,
@@ -178,6 +180,8 @@ struct Pusher<'a> {
     manager: Manager,
     warnings: Warnings,
     dirs: Vec<PathBuf>,
+    /// The log end offsets at the start of the command.
+    first_ends: BTreeMap<TopicPartition, Offset>,
     /// Whether this session sends the consistent states of a store. For `--status`, whether the source has one.
     sends_states: bool,
     progress_log: TopicPartition,

@@ -132,7 +132,7 @@ impl Pusher<'_> {
     /// Pushes until all is sent or, with `--follow`, until no log can continue.
     pub(super) fn session(&mut self, activity: &Activity) -> Outcome<End> {
         let (mut session, follows) = (self.open()?, self.args.connect.follow);
-        let mut was_woken = false;
+        let (mut was_woken, mut waiting) = (false, None);
         let (mut upkeep, mut has_worked) = (Stopwatch::start(), false);
         loop {
             let records = match self.round(&mut session) {
@@ -144,7 +144,16 @@ impl Pusher<'_> {
             if records > 0 || follows {
                 activity.advance(records, unsent);
             }
-            let is_done = unsent == 0 && !follows && !session.awaits_state();
+            let is_sent = unsent == 0 && !follows && !session.awaits_state();
+            let blocked = if is_sent {
+                self.blocked(&session)
+            } else {
+                Vec::new()
+            };
+            let is_done = is_sent
+                && (blocked.is_empty()
+                    || waiting.get_or_insert_with(Stopwatch::start).elapsed()
+                        >= self.settings.timeout);
             if is_done || (follows && upkeep.elapsed() >= UPKEEP) {
                 if let Err(fault) = self.upkeep(&mut session) {
                     return self.after_fault(&session, fault, follows);
@@ -155,10 +164,11 @@ impl Pusher<'_> {
                 session
                     .streams
                     .iter()
+                    .filter(|stream| stream.held_from() >= Some(stream.log.high_watermark()))
                     .for_each(Stream::warn_of_open_transaction);
             }
             if is_done || !has_topic(&session.streams) {
-                return fail_with(session.errors()).map(|()| End::Done);
+                return fail_with(session.errors().chain(&blocked)).map(|()| End::Done);
             }
             if unsent == 0 {
                 session.sender.poll();
@@ -177,11 +187,19 @@ impl Pusher<'_> {
             }
             if session.streams.iter().any(Stream::needs_pruning)
                 || follows && self.is_retry_due(&session)
-                || (follows || session.states.is_some()) && self.have_logs_changed(&session)?
+                || (follows || session.states.is_some() || !blocked.is_empty())
+                    && self.have_logs_changed(&session)?
             {
                 return Ok(End::Restart);
             }
         }
+    }
+
+    /// The errors for the open transactions that hold back records from before the start of the command.
+    fn blocked(&self, session: &Session) -> Vec<Error> {
+        let of =
+            |stream: &Stream| stream.blocked_before(*self.first_ends.get(stream.log.partition())?);
+        session.streams.iter().filter_map(of).collect()
     }
 
     /// As [`Self::streams`]. A follower waits for the first log.

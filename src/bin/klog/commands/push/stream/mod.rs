@@ -7,7 +7,8 @@ mod send;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::error::{Error, Result};
+use klog::error::{Error, ErrorKind, Result};
+use klog::inspect::open_transactions;
 use klog::io::{Clock, SystemClock};
 use klog::log::{CursorOptions, Log, RecordSlice};
 use klog::types::{Offset, TimestampMs, TopicPartition};
@@ -215,6 +216,20 @@ impl Stream {
     /// The first offset of an open transaction, or the high watermark of a replica.
     pub(super) fn held_from(&self) -> Option<Offset> {
         Some(self.log.last_stable_offset()).filter(|stable| *stable < self.log.end_offset())
+    }
+
+    /// The error for an open transaction that holds back records before `end`. Those beyond a replica's high watermark do not count.
+    pub(super) fn blocked_before(&self, end: Offset) -> Option<Error> {
+        let end = end.min(self.log.high_watermark());
+        let from = self.held_from().filter(|from| *from < end)?;
+        let open = open_transactions(&self.log).into_iter().next();
+        let open = open.filter(|open| open.first_offset < end && self.problems.stuck.is_none())?;
+        let text = format!(
+            "{}: the open transaction of producer {} holds back the records from offset {from} on. Push again when it has ended, or raise --timeout. If its producer is gone, see `klog transactions --hanging`",
+            self.log.partition(),
+            open.producer_id
+        );
+        Some(Error::new(ErrorKind::WouldBlock, text))
     }
 
     pub(super) fn warn_of_open_transaction(&self) {
