@@ -22,6 +22,7 @@ pub use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 pub use crate::log::shell_word;
 pub use crate::manager::{check_all_named, check_mounted, lost_logs};
 pub use crate::service::tail::start_of_tail;
+pub use crate::service::tombstones::has_kept_tombstones;
 pub use crate::sorted::{OrderBy, SortedMap, SortedSet};
 pub use crate::store::for_command::{
     check_can_commit, check_not_paused, dead_letters, describe_incomplete, expired_times,

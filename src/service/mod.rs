@@ -17,6 +17,7 @@ mod sleepers;
 mod space;
 mod tables;
 pub(crate) mod tail;
+pub(crate) mod tombstones;
 mod wait;
 mod wait_line;
 mod waiter;

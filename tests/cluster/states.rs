@@ -378,7 +378,8 @@ fn a_restore_warns_of_a_tombstone_that_expired_before_it_was_pushed() {
         site.run("clean d expired-0 --roll --config klog.unmanaged.topics=manage");
         !site.run("cat d expired-0 --template %k").contains("gone")
     });
-    site.expect(&push, 0, "tombstones may have expired");
+    site.expect(&push, 1, "tombstones may have expired");
+    site.expect_no_warning(&push);
     site.expect(
         &format!("pull e {cluster} --groups"),
         0,

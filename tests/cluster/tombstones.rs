@@ -13,6 +13,7 @@ fn pull_names_the_keys_whose_tombstones_it_missed() {
         site.kafka(&format!("put fleeting-0 {pair}"));
     }
     site.run("pull d fleeting -b");
+    site.run("pull e fleeting -b");
     let compact_until = |is_done: &dyn Fn(&str) -> bool| {
         wait_until(|| {
             site.kafka("put fleeting-0 filler 1");
@@ -28,22 +29,29 @@ fn pull_names_the_keys_whose_tombstones_it_missed() {
     compact_until(&|records| !records.contains("gone"));
     site.expect_all(
         "pull d fleeting -b",
-        0,
+        1,
         &[
             "keeps 1 key that the cluster has deleted",
             "(first offsets: 1)",
         ],
     );
+    site.expect_no_warning("pull d fleeting -b");
+    site.expect("pull e fleeting -b --skip-gaps", 0, "keeps 1 key");
 }
 
 #[test]
-fn push_warns_if_a_tombstone_may_have_expired() {
+fn push_fails_once_if_a_tombstone_has_expired() {
     let site = Site::new();
     let tombstone = Rec {
         value: None,
         ..rec(NOW, "gone", "")
     };
-    for (name, retention) in [("brief", "0"), ("lasting", "1d")] {
+    for (name, retention) in [
+        ("brief", "0"),
+        ("accepted", "0"),
+        ("followed", "0"),
+        ("lasting", "1d"),
+    ] {
         let (partition, push) = (format!("{name}-0"), format!("push {name} -b --create"));
         site.append_records(name, &partition, &[rec(NOW, "gone", "1")]);
         site.run(&format!(
@@ -63,12 +71,24 @@ fn push_warns_if_a_tombstone_may_have_expired() {
         }
         let has_tombstone = site.run(&format!("cat {name} {name}")).contains("gone");
         assert_eq!(has_tombstone, name == "lasting");
-        if has_tombstone {
-            site.expect_no_warning(&push);
-        } else {
-            site.expect(&push, 0, "brief-0: compaction removed offset 1, ");
+        let gap = format!("{partition}: compaction removed offset 1, ");
+        match name {
+            "brief" => drop(site.expect_all(&push, 1, &[&gap, " next=5"])),
+            "accepted" => drop(site.expect(&format!("{push} --continue-after deleted"), 0, &gap)),
+            "followed" => {
+                let mut follower = site.spawn(&format!("{push} --follow"));
+                site.wait_for_error(&mut follower, &gap);
+                site.append(name, &partition, "later");
+                site.wait_for(&mut follower, "push followed -b --status", " next=6 ");
+            }
+            _ => {}
         }
+        site.expect_no_warning(&push);
     }
+    // The log has recorded that these gaps had no tombstone.
+    site.append("accepted", "accepted-0", "superseded latest");
+    site.run("clean accepted accepted-0 --roll --config klog.unmanaged.topics=manage");
+    site.expect("push accepted -b", 0, "compaction removed offset 5, ");
     // Markers and aborted records are no gap.
     let manager = site.home("brief").open();
     let log = crate::support::engine::log(&manager, "brief-0");

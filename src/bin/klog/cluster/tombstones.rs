@@ -3,14 +3,58 @@
 //! A tombstone stays for at least `delete.retention.ms`. So one can be missing only where offsets are missing, and only if
 //! the copy was last complete longer ago than that.
 
+use std::cell::Cell;
 use std::ops::Range;
+use std::process::ExitCode;
 use std::sync::Arc;
 
+use klog::error::ErrorKind;
 use klog::io::{Clock, SystemClock};
 use klog::log::{ControlRecords, CursorOptions, Log};
 use klog::types::{Offset, TimestampMs};
+use klog::unstable::has_kept_tombstones;
 
 use crate::output::units;
+
+/// The missed deletions of a command. It continues after them, because stopping would bring no tombstone back, but a single run then
+/// exits with 1.
+pub(crate) struct Misses {
+    /// The option that accepts them, unless it was given or the command follows.
+    option: Option<&'static str>,
+    has_failed: Cell<bool>,
+}
+
+impl Misses {
+    pub(crate) fn new(option: &'static str, only_warns: bool) -> Self {
+        Self {
+            option: (!only_warns).then_some(option),
+            has_failed: Cell::new(false),
+        }
+    }
+
+    /// Prints at once, because the next run starts after the gap.
+    pub(crate) fn report(&self, text: &str) {
+        match self.option {
+            Some(option) => {
+                let kind = ErrorKind::OffsetOutOfRange;
+                eprintln!(
+                    "klog: {kind}: {text}. The later records are copied; {option} accepts this loss"
+                );
+                self.has_failed.set(true);
+            }
+            None => eprintln!("klog: warning: {text}"),
+        }
+    }
+
+    /// The exit status of a command that would otherwise have `code`.
+    pub(crate) fn exit_code(&self, code: ExitCode) -> ExitCode {
+        if self.has_failed.get() {
+            ExitCode::FAILURE
+        } else {
+            code
+        }
+    }
+}
 
 /// Whether a tombstone that was appended after `complete_at` may have expired.
 pub(crate) fn may_have_expired(complete_at: TimestampMs, delete_retention_ms: i64) -> bool {
@@ -26,8 +70,8 @@ pub(crate) fn is_at_risk(log: &Log, complete_at: TimestampMs) -> bool {
     may_compact && may_have_expired(complete_at, config.delete_retention_ms)
 }
 
-/// Warns if `passed`, which holds no committed record, also lacks markers or aborted records. Returns whether it did.
-pub(crate) fn warn_of_local_gap(log: &Arc<Log>, passed: Range<Offset>) -> bool {
+/// Reports if `passed`, which holds no committed record, also lacks markers or aborted records. Returns whether it did.
+pub(crate) fn report_local_gap(log: &Arc<Log>, passed: Range<Offset>, misses: &Misses) -> bool {
     let options = CursorOptions {
         control_records: ControlRecords::Show,
         ..CursorOptions::stored()
@@ -39,11 +83,17 @@ pub(crate) fn warn_of_local_gap(log: &Arc<Log>, passed: Range<Offset>) -> bool {
             break;
         };
         if records.get(0).is_none_or(|record| record.offset != next) {
-            eprintln!(
-                "klog: warning: {}: compaction removed offset {next}, and possibly later ones, before it was pushed. The last complete push was longer ago than delete.retention.ms ({}), so tombstones may have expired, and the cluster may keep keys that were deleted here. To be sure, push into an empty topic; to prevent it, raise delete.retention.ms",
+            let text = format!(
+                "{}: compaction removed offset {next}, and possibly later ones, before it was pushed. The last complete push was longer ago than delete.retention.ms ({}), so tombstones may have expired, and the cluster may keep keys that were deleted here. To be sure, push into an empty topic; to prevent it, raise delete.retention.ms",
                 log.partition(),
                 units::duration(log.config().delete_retention_ms.unsigned_abs())
             );
+            // An earlier release, or a program with `klog.defaults=kafka`, records no removal. So a doubt remains.
+            if has_kept_tombstones(log, next) {
+                eprintln!("klog: warning: {text}");
+            } else {
+                misses.report(&text);
+            }
             return true;
         }
         next = next.next();

@@ -36,7 +36,7 @@ pub(crate) struct PullArgs {
     /// Compress the local batches with this codec, unless a restored topic has its own.
     #[arg(long, value_name = "CODEC", default_value = "lz4")]
     pub(super) codec: CodecName,
-    /// Continue with a warning if the cluster deleted records before they were pulled, if it may have compacted values of a
+    /// Continue with a warning if the cluster deleted records or tombstones before they were pulled, if it may have compacted values of a
     /// store's state away, or if a record's headers are unreadable.
     #[arg(long)]
     pub(super) skip_gaps: bool,

@@ -16,7 +16,7 @@ use crate::cluster::fault::Outcome;
 use crate::cluster::fingerprint::committed_cursor;
 use crate::cluster::fingerprint::last_record;
 use crate::cluster::settings::Settings;
-use crate::cluster::tombstones::may_have_expired;
+use crate::cluster::tombstones::{Misses, may_have_expired};
 use crate::output::units;
 
 /// Limits how often a topic with a very short `delete.retention.ms` is read again.
@@ -64,6 +64,7 @@ impl Audits {
     pub(super) fn before(
         &mut self,
         settings: &Settings,
+        misses: &Misses,
         copy: &mut LocalCopy,
         offset: Offset,
     ) -> Outcome<()> {
@@ -80,13 +81,13 @@ impl Audits {
         let missed = missed_deletions(&Client::new(settings, &[])?, &copy.log)?;
         if missed.last().copied() != audit.reported && !missed.is_empty() {
             let first: Vec<_> = missed.iter().take(10).map(ToString::to_string).collect();
-            eprintln!(
-                "klog: warning: {}: the copy keeps {} that the cluster has deleted, because the tombstones expired before they were pulled (first offsets: {}). To drop them, pull into a new directory; to prevent it, pull more often than delete.retention.ms ({})",
+            misses.report(&format!(
+                "{}: the copy keeps {} that the cluster has deleted, because the tombstones expired before they were pulled (first offsets: {}). To drop them, pull into a new directory; to prevent it, pull more often than delete.retention.ms ({})",
                 copy.log.partition(),
                 units::counted(missed.len() as u64, "key", "keys"),
                 first.join(", "),
                 units::duration(retention_ms.unsigned_abs())
-            );
+            ));
         }
         *audit = Audit {
             complete_at: now,

@@ -31,6 +31,7 @@ use crate::cluster::fault::{
 };
 use crate::cluster::native::Operation;
 use crate::cluster::settings::Settings;
+use crate::cluster::tombstones::Misses;
 use crate::cluster::topics::{TopicConfig, Topics, is_portable};
 use crate::options::config_args;
 use crate::output::warnings::{self, Warnings};
@@ -110,6 +111,7 @@ fn pull(args: &PullArgs) -> Exit {
         manager,
         pulled: BTreeMap::new(),
         audits: Audits::default(),
+        misses: Misses::new("--skip-gaps", args.connect.follow || args.skip_gaps),
         claims: store::Claims::default(),
     };
     tell_done(puller.manager.report());
@@ -138,10 +140,8 @@ fn pull(args: &PullArgs) -> Exit {
     let closed = puller.manager.close().and_then(|()| {
         write!(crate::output::terminal::stdout(), "{lines}").map_err(|e| output_error(&e))
     });
-    Ok(exit_code(
-        &args.connect,
-        outcome.and(closed).map(|()| ExitCode::SUCCESS),
-    )?)
+    let outcome = outcome.and(closed).map(|()| ExitCode::SUCCESS);
+    Ok(puller.misses.exit_code(exit_code(&args.connect, outcome)?))
 }
 
 struct Puller<'a> {
@@ -151,6 +151,7 @@ struct Puller<'a> {
     warnings: Warnings,
     pulled: BTreeMap<TopicPartition, u64>,
     audits: Audits,
+    misses: Misses,
     claims: store::Claims,
 }
 
@@ -453,8 +454,12 @@ impl Puller<'_> {
                             .get_mut(record.topic())
                             .and_then(|all| all.get_mut(index(record.partition())))
                         {
-                            self.audits
-                                .before(self.settings, copy, Offset(record.offset()))?;
+                            self.audits.before(
+                                self.settings,
+                                &self.misses,
+                                copy,
+                                Offset(record.offset()),
+                            )?;
                             copy.add(&record)?;
                             records += 1;
                         }
@@ -480,7 +485,8 @@ impl Puller<'_> {
                 let (before, name) = (copy.log.end_offset(), copy.log.partition());
                 match positions.get(&(name.topic.to_string(), name.partition)) {
                     Some(rdkafka::Offset::Offset(position)) if copy.is_verified() => {
-                        self.audits.before(self.settings, copy, Offset(*position))?;
+                        self.audits
+                            .before(self.settings, &self.misses, copy, Offset(*position))?;
                         copy.write_to(Offset(*position))?;
                     }
                     _ => copy.write_to(before)?,

@@ -93,7 +93,7 @@ pub(crate) struct PushArgs {
 pub(super) enum Loss {
     /// The log lost pushed records and reuses their offsets: send the new records.
     LostTail,
-    /// Records were deleted locally before they were pushed: continue at the log start offset.
+    /// Records or tombstones were deleted locally before they were pushed: send the others.
     Deleted,
     /// The log or the target topic was re-created: send all that the log holds.
     Recreated,

@@ -35,12 +35,13 @@ use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome, exit_code, fatal, with_retries};
 use crate::cluster::ledger::{Ledger, Progress, claim_id, place_of};
 use crate::cluster::settings::Settings;
+use crate::cluster::tombstones::Misses;
 use crate::output::warnings::{self, Warnings};
 use crate::output::{Exit, Failure, output_error};
 use crate::signals;
 use crate::verb::{Loads, Verb};
 use crate::{memory, select};
-use args::PushArgs;
+use args::{Loss, PushArgs};
 use groups::Groups;
 use local_group::LocalGroup;
 use refusal::Suspect;
@@ -101,6 +102,10 @@ fn push(args: &PushArgs) -> Exit {
         local_group: args.local_group.as_deref().map(LocalGroup::new),
         suspects: BTreeMap::new(),
         held: BTreeMap::new(),
+        misses: Misses::new(
+            "--continue-after deleted",
+            args.connect.follow || args.continue_after.contains(&Loss::Deleted),
+        ),
         reported: BTreeSet::new(),
         attempts_to_correct: 0,
         undeclared: BTreeSet::new(),
@@ -131,7 +136,7 @@ fn push(args: &PushArgs) -> Exit {
             )
         });
     let outcome = outcome.and_then(|code| printed.map(|()| code).map_err(|e| output_error(&e)));
-    Ok(exit_code(&args.connect, outcome)?)
+    Ok(pusher.misses.exit_code(exit_code(&args.connect, outcome)?))
 }
 
 /// Waits for a directory. At the first boot, the application may create it after the pusher has started.
@@ -199,6 +204,7 @@ struct Pusher<'a> {
     local_group: Option<LocalGroup<'a>>,
     suspects: BTreeMap<TopicPartition, Suspect>,
     held: BTreeMap<TopicPartition, Held>,
+    misses: Misses,
     /// The errors of stuck logs that a follower has printed.
     reported: BTreeSet<String>,
     /// The sessions since the last commit that have had corrections to send.

@@ -114,6 +114,7 @@ impl Pusher<'_> {
                 let policy = configs[&*stream.target.topic].get("cleanup.policy");
                 let sending = Sending {
                     sender,
+                    misses: &self.misses,
                     quota: session.budget / due.len(),
                     needs_key: is_config_fresh
                         && policy.is_some_and(|policy| policy.contains("compact")),

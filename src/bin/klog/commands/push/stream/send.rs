@@ -10,7 +10,7 @@ use super::{Stream, identify};
 use crate::cluster::fault::Outcome;
 use crate::cluster::fingerprint::committed_cursor;
 use crate::cluster::sender::Sender;
-use crate::cluster::tombstones;
+use crate::cluster::tombstones::{self, Misses};
 use crate::commands::push::refusal::{Skipped, Suspect, foresee};
 use crate::signals;
 
@@ -29,6 +29,7 @@ pub(crate) struct Sending<'a> {
     pub(crate) skips: bool,
     /// The same for the records that a queue's compaction has removed.
     pub(crate) skips_deleted: bool,
+    pub(crate) misses: &'a Misses,
 }
 
 impl Stream {
@@ -98,7 +99,7 @@ impl Stream {
                 }
             };
             if records.is_empty() {
-                self.check_gap(is_at_risk, self.progress.next, end);
+                self.check_gap(is_at_risk, self.progress.next..end, sending);
                 if self.may_pass(self.progress.next..end, sending) {
                     self.move_to(self.progress.next.max(end));
                 }
@@ -108,7 +109,7 @@ impl Stream {
             let (mut passed, mut next) = (0, self.progress.next);
             for record in records.iter() {
                 let gap = next..record.offset.min(self.state.bound);
-                self.check_gap(is_at_risk, gap.start, gap.end);
+                self.check_gap(is_at_risk, gap.clone(), sending);
                 if !self.may_pass(gap.clone(), sending) {
                     break;
                 }
@@ -197,10 +198,10 @@ impl Stream {
         sending.skips_deleted
     }
 
-    /// `from..to` holds no committed record.
-    fn check_gap(&mut self, is_at_risk: bool, from: Offset, to: Offset) {
-        if is_at_risk && from < to && !self.has_reported_gap {
-            self.has_reported_gap = tombstones::warn_of_local_gap(&self.log, from..to);
+    /// `gap` holds no committed record.
+    fn check_gap(&mut self, is_at_risk: bool, gap: Range<Offset>, sending: &Sending<'_>) {
+        if is_at_risk && !gap.is_empty() && !self.has_reported_gap {
+            self.has_reported_gap = tombstones::report_local_gap(&self.log, gap, sending.misses);
             if self.has_reported_gap {
                 self.note_divergence();
             }
