@@ -199,11 +199,10 @@ fn positions_among_records_of_an_earlier_push_are_found() {
         }
         site.run(&format!("push d {cluster} --groups"));
         let dir = format!("e{round}");
-        site.expect(
-            &format!("pull {dir} {cluster} --groups"),
-            0,
-            "lacks the records of 1 unfinished job",
-        );
+        let pull = format!("pull {dir} {cluster} --groups");
+        let lack = "lacks the records of 1 unfinished job";
+        site.expect(&pull, 1, lack);
+        site.expect(&format!("{pull} --skip-gaps"), 0, lack);
         let restored = open(&site, &dir);
         let unread = drain(&restored.named("earlier-events").subscribe("audit").unwrap());
         assert_eq!(unread.len(), left);
@@ -384,5 +383,40 @@ fn a_restore_warns_of_a_tombstone_that_expired_before_it_was_pushed() {
         &format!("pull e {cluster} --groups"),
         0,
         "expired-0 may differ from the lost log",
+    );
+}
+
+#[test]
+fn a_restore_is_refused_if_the_cluster_has_deleted_waiting_jobs() {
+    let (site, cluster) = (Site::new(), cluster("unstarted"));
+    let store = open(&site, "d");
+    let queue = store.topic("unstarted", Queue).unwrap();
+    let worker = worker(&queue, "mail");
+    queue.send("k", "done").unwrap();
+    store.ack(next(&worker).token, WAIT).unwrap();
+    drop(worker);
+    for value in ["lost", "kept"] {
+        queue.send("k", value).unwrap();
+    }
+    let push = format!("push d {cluster} --create --groups");
+    site.run(&push);
+    site.assert_committed("unstarted-0", "done lost kept");
+    site.kafka("trim unstarted 0 1");
+    site.run(&format!("pull whole {cluster} --groups"));
+
+    site.kafka("trim unstarted 0 2");
+    let pull = format!("pull e {cluster} --take-over");
+    site.expect(
+        &pull,
+        1,
+        "unstarted-0: the cluster has deleted offsets 1..1",
+    );
+    // The refusal has not replaced the old store.
+    site.run(&push);
+    site.run(&format!("{pull} --skip-gaps"));
+    let restored = open(&site, "e");
+    assert_eq!(
+        jobs(&restored.named("unstarted"), Some("mail"), None),
+        ["kept"]
     );
 }

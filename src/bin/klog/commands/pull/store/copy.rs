@@ -75,6 +75,16 @@ fn refuse_gap<T>(gap: &str) -> Outcome<T> {
     fatal(ErrorKind::OffsetOutOfRange, text)
 }
 
+/// Fails if the cluster has deleted jobs of a queue that a group has yet to receive.
+fn check_waiting_jobs(client: &Client, plan: &LogPlan<'_>) -> Outcome<()> {
+    let next = plan.groups.iter().map(|group| group.next).min();
+    let Some(next) = next.filter(|_| drops_finished(&plan.state.snapshot.declaration)) else {
+        return Ok(());
+    };
+    let start = Offset(client.range(&plan.target)?.0);
+    describe_gap(plan, next, start).map_or(Ok(()), |gap| refuse_gap(&gap))
+}
+
 /// Where an update continues an earlier restore: at its end, or at its first batch with a record that the store has lost since.
 fn continuation(plan: &LogPlan<'_>, log: &Arc<Log>, earlier: Earlier) -> Outcome<Offset> {
     let offsets = log.start_offset().0..log.end_offset().0;
@@ -112,7 +122,7 @@ pub(super) fn key_filter(
 }
 
 impl Puller<'_> {
-    /// Fails if an earlier copy would be continued after a gap.
+    /// Fails if an earlier copy would be continued after a gap, or a new one would lack jobs.
     pub(super) fn check_gap(
         &self,
         client: &Client,
@@ -120,11 +130,11 @@ impl Puller<'_> {
         is_resumed: bool,
     ) -> Outcome<()> {
         let Ok(log) = self.manager.log(plan.name) else {
-            return Ok(());
+            return check_waiting_jobs(client, plan);
         };
         let start = await_end(client, plan)?;
         match self.earlier_records(plan, &log, start, is_resumed)? {
-            Earlier::Replaced => Ok(()),
+            Earlier::Replaced => check_waiting_jobs(client, plan),
             earlier => describe_gap(plan, continuation(plan, &log, earlier)?, start)
                 .map_or(Ok(()), |gap| refuse_gap(&gap)),
         }

@@ -316,6 +316,7 @@ impl Puller<'_> {
         }
         let is_resumed = destination.is_unfinished()?;
         for plan in plans {
+            report::check_lost_jobs(plan)?;
             self.check_gap(client, plan, is_resumed)?;
             let is_wanted = copy::key_filter(state, plan, &self.args.topics);
             let later = LaterKeys::predict(client, plan, is_wanted, activity)?;

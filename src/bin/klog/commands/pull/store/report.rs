@@ -13,6 +13,19 @@ use crate::cluster::state::State;
 use crate::commands::pull::args::PullArgs;
 use crate::output::units;
 
+/// Fails if the restored groups would lack jobs that they had begun.
+pub(super) fn check_lost_jobs(plan: &LogPlan<'_>) -> Result<()> {
+    describe_lost_jobs(plan).map_or(Ok(()), |text| {
+        let text = format!("{text}; --skip-gaps restores the store without them");
+        Err(Error::new(ErrorKind::OffsetOutOfRange, text))
+    })
+}
+
+fn describe_lost_jobs(plan: &LogPlan<'_>) -> Option<String> {
+    let jobs = units::counted(plan.lost_jobs, "unfinished job", "unfinished jobs");
+    (plan.lost_jobs > 0).then(|| format!("{}: the cluster lacks the records of {jobs}", plan.name))
+}
+
 /// Fails if the cluster may have compacted values of the state away, unless that is `accepted`.
 pub(super) fn check_doubtful_keys(
     plan: &LogPlan<'_>,
@@ -127,11 +140,8 @@ fn warn_of_log(plan: &LogPlan<'_>) {
             plan.target
         );
     }
-    if plan.lost_jobs > 0 {
-        eprintln!(
-            "klog: warning: {name}: the cluster lacks the records of {}",
-            units::counted(plan.lost_jobs, "unfinished job", "unfinished jobs")
-        );
+    if let Some(text) = describe_lost_jobs(plan) {
+        eprintln!("klog: warning: {text}");
     }
     if !plan.state.lost.is_empty() {
         eprintln!(
