@@ -4,7 +4,7 @@ use crate::log::Log;
 use crate::types::Offset;
 
 /// Whether `klog.properties` says that compaction has removed no tombstone at or after `from`. Returns false for the log of a broker or
-/// a store, which records no removals, and if the file cannot be read.
+/// a queue, which records no removals, and if the file cannot be read.
 pub fn has_kept_tombstones(log: &Log, from: Offset) -> bool {
     log.reports_removed_tombstones()
         && log

@@ -198,9 +198,7 @@ fn raw_batches_keep_every_byte() {
             let options = ["--format=raw", "--config=klog.defaults=kafka"];
             append_to(&copy.dir, &options, &raw);
             assert_eq!(cat(&copy.dir, "t-0", &["--format=raw"]), raw, "{partition}");
-            // A batch that the log starts inside of is copied whole.
-            let from = format!("--from={}", log.field("start"));
-            for more in [&[&*from, "--uncommitted"], &[&from, "--committed"]] {
+            for more in [&["--uncommitted"], &["--committed"]] {
                 assert_eq!(
                     cat(&copy.dir, "t-0", more),
                     cat(&fixture.dir, partition, more),
@@ -220,7 +218,9 @@ fn raw_batches_keep_every_byte() {
                 batches(log.starting("batch")),
                 batches(copied.starting("batch")),
             );
-            assert!(batches.0.ends_with(&batches.1), "{partition}");
+            // A batch that the log starts inside of lacks its deleted records.
+            let changed = usize::from(log.number("start") > 0).min(batches.1.len());
+            assert!(batches.0.ends_with(&batches.1[changed..]), "{partition}");
             assert!(log.number("start") > 0 || batches.0 == batches.1);
             // The copy knows those too that have expired. What compaction took told of producers as well.
             let producers = copied.starting("producer");

@@ -9,7 +9,6 @@
 //! So a commit's time says whether the group knew of the removal. The stored time is not before any earlier commit, whatever the clock has
 //! done. A commit that follows the removal gets a later time only if the group knew of it.
 
-use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::log_properties::{self, RemovedTombstones};
 use crate::format::offset_commit::OFFSETS_TOPIC;
@@ -31,11 +30,11 @@ struct Known {
 }
 
 impl Log {
-    /// Whether the log keeps track of removed tombstones.
+    /// Whether the log keeps track of removed tombstones. A queue removes only what its groups have finished.
     pub(crate) fn reports_removed_tombstones(&self) -> bool {
-        let config = self.config();
-        !config.rules.follows_kafka
-            && config.kind().is_none_or(|kind| kind == TopicKind::Table)
+        let rules = self.config().rules;
+        !rules.follows_kafka
+            && !rules.deletes_when_consumed
             && ![OFFSETS_TOPIC, timer::TOPIC].contains(&&*self.partition().topic)
     }
 

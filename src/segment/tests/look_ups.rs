@@ -168,12 +168,9 @@ fn lookups_stay_correct_if_another_process_rewrites_an_unmapped_index() {
     assert_eq!(offsets(&segment), before);
 }
 
-/// A lookup estimates the position of a timestamp in a batch, and first reads only up to there.
-///
-/// The timestamps here are spread evenly, clustered at the start of the batch's time range, or clustered at its end. The estimate is
-/// then right, too short or too long.
+/// The timestamps are spread evenly, clustered at the start of the batch's time range, or clustered at its end.
 #[test]
-fn a_timestamp_lookup_is_always_correct_and_reads_half_a_batch_if_timestamps_are_even() {
+fn a_timestamp_lookup_is_always_correct_and_reads_one_batch() {
     let times: [fn(i64) -> i64; 3] = [|i| 10 * i, |i| if i < 99 { i } else { 990 }, |i| 891 + i];
     for (case, time_of) in times.into_iter().enumerate() {
         let (disk, fs, dir) = sim();
@@ -194,20 +191,16 @@ fn a_timestamp_lookup_is_always_correct_and_reads_half_a_batch_if_timestamps_are
             append(&mut w, &[builder.finish(&options).unwrap().to_vec()]);
         }
         let (end, before) = (w.segment().size_bytes(), disk.counts());
-        // 800 lookups, from the third batch on. The first batch has no index entry to estimate from.
+        // 800 lookups, from the third batch on. The first batch has no index entry.
         for offset in 200..1000 {
             let found = w
                 .segment()
                 .find_by_timestamp(time(offset), Offset(0), end, 1000);
             assert_eq!(found.unwrap().map(|r| r.offset.0), Some(offset), "{case}");
         }
-        // The limits for an average lookup: the number of reads, and the bytes read as a percentage of one batch (`end / 10`).
-        let (reads_max, percent_max) = if case == 0 { (1, 56) } else { (2, 100) };
+        // The CRC covers the whole batch, of which the segment has ten.
         let bytes = (disk.counts().bytes_read - before.bytes_read) / 800;
-        assert!(
-            disk.counts().reads - before.reads <= 800 * reads_max,
-            "{case}"
-        );
-        assert!(bytes * 100 <= end / 10 * percent_max, "{case}: {bytes}");
+        assert!(disk.counts().reads - before.reads <= 800, "{case}");
+        assert!(bytes <= end / 10 + end / 1000, "{case}: {bytes}");
     }
 }

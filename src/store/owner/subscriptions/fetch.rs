@@ -14,6 +14,7 @@
 use std::sync::Arc;
 
 use super::Subscriptions;
+use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::store::owner::groups::{Group, GroupHandle};
 use crate::store::owner::queue::Requeued;
@@ -92,7 +93,9 @@ impl Subscriptions {
             };
             failure = self.cursors.read(log, place, bounds, &mut records).err();
             // This follows the read, which a removal may have overlapped.
-            if let Some(handle) = handle.as_ref().filter(|_| log.reports_removed_tombstones()) {
+            if let Some(handle) = &handle
+                && topic.kind() == Some(TopicKind::Table)
+            {
                 self.check_tombstones(handle, &before)?;
             }
             if reader.group.is_none()
