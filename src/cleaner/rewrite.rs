@@ -440,7 +440,6 @@ impl Rewriter {
     }
 }
 
-/// Adds a record to the new batch. If `base` is not set yet, the record's offset becomes the base offset.
 /// Returns the bytes of `batch` without its records below `start`, which are deleted. As in compaction, it keeps its range of offsets.
 pub fn without_records_below<'a>(batch: &Batch<'a>, start: Offset) -> Result<Cow<'a, [u8]>> {
     let header = batch.header();
@@ -465,6 +464,7 @@ pub fn without_records_below<'a>(batch: &Batch<'a>, start: Offset) -> Result<Cow
     Ok(Cow::Owned(builder.finish(&options)?.to_vec()))
 }
 
+/// Adds a record to the new batch. If `base` is not set yet, the record's offset becomes the base offset.
 fn push(builder: &mut BatchBuilder, base: &mut Option<Offset>, record: &Record<'_>) -> Result<()> {
     let base = *base.get_or_insert(record.offset);
     let delta = i32::try_from(record.offset - base).map_err(|_| {

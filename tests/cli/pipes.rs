@@ -1,9 +1,10 @@
 //! Records in a pipe are neither committed as read nor lost at a signal.
 
 use std::io::Write;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Command, Stdio};
+use std::process::{ChildStdin, Command, Stdio};
 
 use crate::examples::Shell;
 use crate::support::command::binary;
@@ -21,15 +22,12 @@ fn a_group_commits_only_what_its_reader_has_taken() {
     // The shell's `read` takes exactly one line from a pipe.
     shell.run("klog cat logs t-0 --group g | read -r line");
     shell.run("klog cat logs t-0 --group g >&- # exits with 1");
-    let (mut ours, theirs) = std::os::unix::net::UnixStream::pair().unwrap();
+    let (mut ours, theirs) = UnixStream::pair().unwrap();
     let mut command = Command::new(binary());
     command
         .args(["cat", "logs", "t-0", "--group", "g"])
         .current_dir(shell.path());
-    let mut child = command
-        .stdout(std::os::fd::OwnedFd::from(theirs))
-        .spawn()
-        .unwrap();
+    let mut child = command.stdout(OwnedFd::from(theirs)).spawn().unwrap();
     std::io::Read::read_exact(&mut ours, &mut [0]).unwrap();
     drop(ours);
     child.wait().unwrap();
@@ -58,14 +56,7 @@ fn append_stores_the_whole_lines_that_it_has_read_at_a_signal() {
                 .unwrap();
             let mut input = child.stdin.take().unwrap();
             input.write_all(b"one\ntwo\nhalf a li").unwrap();
-            let mut unread: libc::c_int = 1;
-            while unread > 0 {
-                std::thread::yield_now();
-                // SAFETY: this request writes one int.
-                let status =
-                    unsafe { libc::ioctl(input.as_raw_fd(), libc::FIONREAD, &raw mut unread) };
-                assert_eq!(status, 0);
-            }
+            wait_until_read(&input);
             // SAFETY: the process is a child that has not been waited for.
             let send = || unsafe { libc::kill(child.id().cast_signed(), signal) };
             // As `timeout` does.
@@ -78,5 +69,42 @@ fn append_stores_the_whole_lines_that_it_has_read_at_a_signal() {
             );
             assert_eq!(shell.run("klog cat logs t-0 --template %V"), "one\ntwo\n");
         }
+    }
+}
+
+#[test]
+fn a_signal_ends_an_append_that_cannot_print_its_report() {
+    let shell = Shell::on("klog-0.1.0");
+    shell.run("klog append logs t-0 --create --template %V");
+    let (_unread, mut full) = UnixStream::pair().unwrap();
+    full.set_nonblocking(true).unwrap();
+    while full.write(b".").is_ok() {}
+    full.set_nonblocking(false).unwrap();
+    let mut child = Command::new(binary())
+        .args(["append", "logs", "t-0", "--template", "%V"])
+        .current_dir(shell.path())
+        .stdin(Stdio::piped())
+        .stderr(OwnedFd::from(full))
+        .spawn()
+        .unwrap();
+    let mut input = child.stdin.take().unwrap();
+    input.write_all(b"one\nhalf a li").unwrap();
+    wait_until_read(&input);
+    // SAFETY: the process is a child that has not been waited for.
+    assert_eq!(
+        unsafe { libc::kill(child.id().cast_signed(), libc::SIGTERM) },
+        0
+    );
+    assert_eq!(child.wait().unwrap().signal(), Some(libc::SIGTERM));
+    assert_eq!(shell.run("klog cat logs t-0 --template %V"), "one\n");
+}
+
+fn wait_until_read(pipe: &ChildStdin) {
+    let mut unread: libc::c_int = 1;
+    while unread > 0 {
+        std::thread::yield_now();
+        // SAFETY: this request writes one int.
+        let status = unsafe { libc::ioctl(pipe.as_raw_fd(), libc::FIONREAD, &raw mut unread) };
+        assert_eq!(status, 0);
     }
 }

@@ -71,6 +71,18 @@ fn compaction_and_an_erasure_keep_the_modes_of_a_log() {
 }
 
 #[test]
+fn a_rewritten_segment_gives_another_group_only_what_other_users_had() {
+    let shell = Shell::on("klog-0.1.0");
+    if shell.run("id -u") != "0\n" {
+        return println!("skipped: only root can give a file to any group");
+    }
+    shell
+        .run("umask 022; printf 'a 1\\nb 2\\n' | klog append logs t-0 --create --template '%K %V'");
+    shell.run("umask 022; chgrp 4242 logs/t-0/*; chmod 640 logs/t-0/*; klog erase logs t-0 --key b --apply");
+    assert_eq!(modes(&shell, "logs/t-0/00000000000000000000.log"), "600");
+}
+
+#[test]
 fn a_move_keeps_the_modes_of_a_log() {
     let shell = Shell::on("klog-0.1.0");
     for (number, (folder, files)) in [(700, 644), (755, 600), (750, 640)].into_iter().enumerate() {

@@ -184,6 +184,15 @@ fn erase_reaches_timers_and_lowers_the_count_of_dead_jobs() {
     for (key, id) in [("other", "a"), ("k1", "a"), ("k1", "b"), ("kept", "b")] {
         remind(&site, key, id);
     }
+    // As salvage leaves it.
+    let (segment, quarantine) = (
+        "00000000000000000000.log",
+        site.path("d/__klog_timers-0/klog-quarantine"),
+    );
+    std::fs::create_dir(&quarantine).unwrap();
+    std::fs::copy(quarantine.with_file_name(segment), quarantine.join(segment)).unwrap();
+    site.refuse("erase d jobs --key k1", "klog-quarantine may hold the key");
+    std::fs::remove_dir_all(quarantine).unwrap();
     site.apply("erase d jobs --key k1", "erase __klog_timers-0 records=3");
     let left = objects(&site, "jobs d --state scheduled");
     assert_eq!((left.len(), &left[0]["key"]), (1, &json!("kept")));
