@@ -195,7 +195,7 @@ impl Segment {
     }
 
     /// Returns the first batch or corrupt range that reaches `target`.
-    pub(super) fn step_at(&self, target: Offset, extent: Extent) -> Result<Step> {
+    pub(crate) fn step_at(&self, target: Offset, extent: Extent) -> Result<Step> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
         let (_, step) = self.find_below(&around, target, extent, Consumer::Lookup)?;
         Ok(step)

@@ -16,6 +16,7 @@ fn cat_fails_or_skips_and_reports() {
         (5, ""),
         (9, ""),
         (100, ""),
+        (9, "spoil a/t-0/$first.log 100"),
         (100, "rm a/.kafka_cleanshutdown a/recovery-point*"),
     ] {
         run(&format!(
@@ -23,6 +24,7 @@ fn cat_fails_or_skips_and_reports() {
             fails klog cat a t-0; said $first.log; fails klog cat a t-0 --format raw
             klog cat a t-0 --skip-corrupt --template %v >values 2>out
             resume=$(sed -n 's/.*skipped.*resume at offset //p' out); [ $resume -lt 20 ]; seq $resume 999 | cmp - values
+            klog cat a t-0 --skip-corrupt --from @1 --template %v | cmp - values
             mkdir b; klog cat a t-0 --skip-corrupt --format raw | klog append b t-0 --create --format raw
             klog cat b t-0 --template %v | cmp - values"
         ));
@@ -85,11 +87,11 @@ fn a_lookup_by_time_does_not_return_a_corrupt_offset() {
 #[test]
 fn a_flipped_bit_makes_no_lookup_by_time_return_another_record() {
     let mut random = Random::from_env("times");
-    for _ in 0..200 {
+    for _ in 0..400 {
         let disk = Disk::healthy();
-        // The two timestamps of a header, or the one of its first record.
-        let field = [27..43, 64..65][random.below(2)].clone();
-        let at = random.below(10) * BATCH_BYTES + field.start + random.below(field.len());
+        // A byte of a header, or the timestamp of the first record. Half of the flips are in the last batch, which has the latest time.
+        let batch = [random.below(10), 9][random.below(2)];
+        let at = batch * BATCH_BYTES + random.below(65);
         let bit = 1 << random.below(8);
         disk.edit(&segment(1, "log"), |bytes| bytes[at] ^= bit);
         let manager = disk.open("salvage", Access::ReadOnly);

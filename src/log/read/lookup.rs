@@ -4,10 +4,10 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::Reader;
+use super::{LogEnd, Reader, SegmentList};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::salvage::is_filler;
-use crate::segment::{BatchScan, Consumer, MaxTimestamp, RecordTime, Scanned, Segment};
+use crate::segment::{BatchScan, Consumer, MaxTimestamp, RecordTime, Scanned, Segment, Step};
 use crate::types::{Offset, TimestampMs, to_usize};
 
 /// The offset to find.
@@ -74,6 +74,47 @@ impl Reader {
     pub(crate) fn find_timestamp(&self, target: TimestampMs) -> Result<Option<RecordTime>> {
         let end = self.published.ends().0;
         let segments = self.published.segments();
+        let found = self.search_by_time(&segments, end, target)?;
+        self.check_segment_before(
+            &segments,
+            end,
+            found.map_or(end.offset, |found| found.offset),
+        )?;
+        Ok(found)
+    }
+
+    /// Fails if a lookup has ended at `offset`, the start of a segment, and the segment before ends with corrupt batches. The lookup may
+    /// have skipped them, because a time index that was rebuilt lacks their times.
+    fn check_segment_before(
+        &self,
+        segments: &SegmentList,
+        end: LogEnd,
+        offset: Offset,
+    ) -> Result<()> {
+        let Some(segment) = segments.floor(offset) else {
+            return Ok(());
+        };
+        let last_before = segment.base_offset() + -1;
+        let is_first = offset == segment.base_offset()
+            || self.local.config().cleanup_policy.compact
+                && segment.position_of(offset, end.bytes_of(segment))? == Some(0);
+        if is_first
+            && last_before >= self.published.start_offset()
+            && let Some(previous) = segments.floor(last_before)
+            && let Step::Corrupt(lost) =
+                previous.step_at(last_before, end.extent_of(previous, Some(segment)))?
+        {
+            return Err(previous.error_of(&lost));
+        }
+        Ok(())
+    }
+
+    fn search_by_time(
+        &self,
+        segments: &SegmentList,
+        end: LogEnd,
+        target: TimestampMs,
+    ) -> Result<Option<RecordTime>> {
         let Some(first) = segments.first_reaching(target)? else {
             return Ok(None);
         };

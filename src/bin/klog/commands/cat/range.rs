@@ -39,8 +39,13 @@ impl Range {
             None | Some(Place::Time(_)) => log.end_offset(),
             Some(place) => offset_of(log, place)?,
         };
+        let from = match offset_of(log, args.from) {
+            // A corrupt batch may have the time. The read fails there or skips it.
+            Err(e) if e.is_corrupt_data() => Offset(e.offset().ok_or(e)?).max(log.start_offset()),
+            found => found?,
+        };
         Ok(Self {
-            from: offset_of(log, args.from)?,
+            from,
             upto,
             since: time(args.from),
             until: args.to.and_then(time),
