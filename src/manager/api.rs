@@ -657,9 +657,7 @@ impl Manager {
 
     /// Durably deletes the position of `group` in `log`, if it has one.
     pub fn delete_offset(&self, log: &Log, group: &str) -> Result<()> {
-        self.store_position(log, group, None, WriteDurability::Synced)?;
-        log.forget_checked_tombstones(group);
-        Ok(())
+        self.store_position(log, group, None, WriteDurability::Synced)
     }
 
     /// Returns the position of `group` in `log`. If the log was shortened or its records were replaced, the position is
@@ -701,8 +699,9 @@ impl Manager {
         options: CursorOptions,
     ) -> Result<Cursor> {
         let mut cursor = self.claim_group(log, group, reset, options)?;
-        let removed = cursor.watch_tombstones(group)?;
         let position = cursor.position();
+        // At offset 0 the group has read no value yet.
+        let removed = (cursor.watch_tombstones(group)?).filter(|_| position > Offset::ZERO);
         if let Some(error) = self
             .groups
             .missed_tombstones(log, group, removed, position)?

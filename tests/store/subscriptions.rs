@@ -95,17 +95,31 @@ fn an_open_transaction_is_not_the_end_of_a_reader() {
     let store = Store::open_with(&home.dir, &options, &soon()).unwrap();
     let bounded = reader(&store.named("t"), |options| options.stop_at_end = true);
     assert_eq!(bounded.receive(&soon()).unwrap().offset, Offset(0));
-    fails(
-        bounded.receive(&soon()),
-        ErrorKind::WouldBlock,
-        "producer 7",
-    );
+    fails(bounded.receive(&soon()), ErrorKind::Busy, "producer 7");
 
     for text in ["A 7/0 0", "P 1"] {
         step(text).append(&t0(&manager)).unwrap();
     }
     assert_eq!(bounded.receive(&soon()).unwrap().offset, Offset(2));
     fails(bounded.receive(&soon()), ErrorKind::End, "");
+}
+
+#[test]
+fn an_open_transaction_is_not_the_end_of_workers() {
+    let home = Home::new().with_klog_defaults();
+    let manager = home.open();
+    for text in ["P 1", "T 7/0 0+1", "P 1"] {
+        step(text).append(&t0(&manager)).unwrap();
+    }
+    manager.close().unwrap();
+    let store = Store::open(&home.dir).unwrap();
+    let mut options = retries(1, 0);
+    options.stop_at_end = true;
+    let jobs = worker(&store.topic("t", History).unwrap(), &options);
+    store
+        .ack(jobs.receive(&soon()).unwrap().token, NOW)
+        .unwrap();
+    fails(jobs.receive(&soon()), ErrorKind::Busy, "producer 7");
 }
 
 #[test]

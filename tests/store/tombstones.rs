@@ -1,10 +1,10 @@
-//! A group fails once if compaction has removed a tombstone of a table that the group has not read.
+//! One subscription of a group fails if compaction has removed a tombstone of a table that the group has not read.
 
 use std::collections::BTreeSet;
 
+use klog::ErrorKind;
 use klog::TopicKind::Table;
 use klog::store::{Message, SimProcess, Subscription, Topic};
-use klog::{ErrorKind, Offset};
 
 use crate::setup::*;
 use crate::support::random::Random;
@@ -25,8 +25,9 @@ fn start(sim: &Sim) -> SimProcess {
 
 fn expire_tombstones(sim: &Sim, owner: &SimProcess) {
     for _ in 0..3 {
-        for _ in 0..40 {
-            put(&owner.store().named("t"), b'z', Some(&"v".repeat(20_000)));
+        for filler in 0..40 {
+            let key = b"uvwxyz"[filler % 6];
+            put(&owner.store().named("t"), key, Some(&"v".repeat(20_000)));
         }
         sim.clock.advance(2 * DAY_MS);
         owner.tick();
@@ -37,32 +38,86 @@ fn join(process: &SimProcess) -> Subscription {
     process.store().named("t").subscribe("cache").unwrap()
 }
 
+/// A table whose groups `cache` and `w` have acknowledged the value of `a` in each partition, and have not seen its tombstone.
+fn with_missed_tombstones(sim: &Sim) -> SimProcess {
+    let owner = start(sim);
+    let topic = declare(owner.store(), "t", Table, |options| {
+        options.partitions = Some(2)
+    })
+    .unwrap();
+    for key in b'a'..b'i' {
+        put(&topic, key, Some("1"));
+    }
+    for member in [join(&owner), worker(&topic, &retries(1, 0))] {
+        for record in drain(&member) {
+            owner.store().ack(record.token, NOW).unwrap();
+        }
+    }
+    for key in b'a'..b'i' {
+        put(&topic, key, None);
+    }
+    expire_tombstones(sim, &owner);
+    assert!(read(&topic).iter().all(|record| record.value.is_some()));
+    owner
+}
+
+#[track_caller]
+fn assert_told(member: &Subscription) {
+    // A reply may be lost, so the error stays.
+    for _ in 0..2 {
+        let text = "has ended: compaction has removed tombstones of t-";
+        fails(member.receive(NOW), ErrorKind::OffsetOutOfRange, text);
+    }
+    member.close();
+}
+
 #[test]
-fn a_group_fails_once_and_then_continues_also_after_a_restart() {
+fn one_subscription_of_each_group_fails_and_the_next_continues() {
+    for restarts in [false, true] {
+        let sim = Sim::new();
+        let mut owner = with_missed_tombstones(&sim);
+        for is_first in [true, false] {
+            if restarts {
+                drop(owner);
+                owner = start(&sim);
+            }
+            let topic = owner.store().named("t");
+            for member in [join(&owner), worker(&topic, &retries(1, 0))] {
+                if is_first {
+                    assert_told(&member);
+                } else {
+                    assert!(!drain(&member).is_empty());
+                }
+            }
+        }
+        let new = owner.store().named("t").subscribe("new").unwrap();
+        assert!(!drain(&new).is_empty());
+    }
+}
+
+#[test]
+fn a_renamed_group_is_still_told() {
     let sim = Sim::new();
-    let owner = start(&sim);
+    let owner = with_missed_tombstones(&sim);
+    let topic = owner.store().named("t");
+    topic.rename_group("cache", "renamed", NOW).unwrap();
+    assert!(!drain(&join(&owner)).is_empty());
+    drop((topic, owner));
+    assert_told(&start(&sim).store().named("t").subscribe("renamed").unwrap());
+}
+
+#[test]
+fn a_member_that_has_acknowledged_nothing_is_told_by_the_next_owner() {
+    let sim = Sim::new();
+    let (owner, client) = (start(&sim), start(&sim));
     let topic = owner.store().topic("t", Table).unwrap();
     put(&topic, b'a', Some("1"));
-    let cache = join(&owner);
-    let first = cache.receive(NOW).unwrap();
-    owner.store().ack(first.token, NOW).unwrap();
-    cache.close();
+    let member = join(&client);
+    member.receive(NOW).unwrap();
     put(&topic, b'a', None);
     expire_tombstones(&sim, &owner);
-    assert!(read(&topic).iter().all(|record| record.offset > Offset(1)));
-    drop(owner);
-
-    let owner = start(&sim);
-    fails(
-        join(&owner).receive(NOW),
-        ErrorKind::OffsetOutOfRange,
-        "group cache: compaction has removed tombstones of t-0 up to offset 1",
-    );
-    drop(owner);
-    let owner = start(&sim);
-    assert!(!drain(&join(&owner)).is_empty());
-    let new = owner.store().named("t").subscribe("new").unwrap();
-    assert!(!drain(&new).is_empty());
+    drop((topic, owner));
+    assert_told(&member);
 }
 
 /// The group keeps the keys that it has seen, and rebuilds them after an error.
@@ -116,7 +171,7 @@ fn a_group_keeps_no_deleted_key_without_an_error() {
                             }
                             Err(e) => {
                                 assert_eq!(e.kind(), ErrorKind::TimedOut, "{e}");
-                                cached.remove(&b'z');
+                                cached.retain(|key| *key < b'u');
                                 assert_eq!(cached, present);
                                 break;
                             }

@@ -3,8 +3,9 @@
 //! Such a group may have read the key's value, and would keep it for ever. So before the cleaner removes tombstones, it stores their last
 //! offset and the time in `klog.properties`. A group whose position is at or below that offset fails once:
 //!
-//! - at the next call of its open cursor, or in a store at its next fetch;
-//! - or when it resumes, if its commit is not later than that time.
+//! - at the next call of its open cursor;
+//! - or when it resumes, if its commit is not later than that time;
+//! - or, in a store, in one of its subscriptions (`store/owner/groups/tombstones.rs`).
 //!
 //! So a commit's time says whether the group knew of the removal. The stored time is not before any earlier commit, whatever the clock has
 //! done. A commit that follows the removal gets a later time only if the group knew of it.
@@ -65,7 +66,7 @@ impl Log {
         removals.checked.insert(group.to_owned(), removed);
     }
 
-    /// Must follow the deletion of `group`. A new group of that name has missed nothing.
+    /// Makes the next commit of `group` read again which removal it knows of.
     pub(crate) fn forget_checked_tombstones(&self, group: &str) {
         self.removals().0.lock().checked.remove(group);
     }
@@ -75,17 +76,11 @@ impl Log {
         self.reports_removed_tombstones() && !self.removals().0.lock().checked.contains_key(group)
     }
 
-    /// Fails if `group` reads at `position`, ahead of tombstones of whose removal it does not know. From then on it knows.
-    pub(crate) fn check_tombstones(&self, group: &str, position: Offset) -> Result<()> {
-        let mut removals = self.removals().0.lock();
-        let Some(latest) = removals.latest else {
-            return Ok(());
-        };
-        if position > latest.last_offset || removals.checked.get(group) == Some(&Some(latest)) {
-            return Ok(());
-        }
-        removals.checked.insert(group.to_owned(), Some(latest));
-        self.missed_tombstones(latest, position).map_or(Ok(()), Err)
+    /// The latest removal, unless `group` knows of it.
+    pub(crate) fn unchecked_removal(&self, group: &str) -> Option<RemovedTombstones> {
+        let removals = self.removals().0.lock();
+        let is_known = removals.checked.get(group) == Some(&removals.latest);
+        removals.latest.filter(|_| !is_known)
     }
 
     /// The time for a commit of `position` by `group`.
@@ -105,14 +100,14 @@ impl Log {
         self.now().max(latest.first_later_time())
     }
 
-    /// The error for a group at `position`, if it may have missed one of the `removed` tombstones. At offset 0 it has read no value yet.
+    /// The error for a group at `position`, if it may have missed one of the `removed` tombstones.
     pub(crate) fn missed_tombstones(
         &self,
         removed: RemovedTombstones,
         position: Offset,
     ) -> Option<Error> {
         let last = removed.last_offset;
-        if position == Offset::ZERO || position > last {
+        if position > last {
             return None;
         }
         let text = format!(

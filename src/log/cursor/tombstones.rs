@@ -69,6 +69,7 @@ impl Cursor {
             .note_checked_tombstones(&watch.group, Some(removed));
         if position == Offset::ZERO {
             self.seek(position);
+            return Ok(());
         }
         self.log
             .missed_tombstones(removed, position)

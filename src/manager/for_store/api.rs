@@ -132,11 +132,18 @@ impl Manager {
         path.map_or(Ok(false), |path| crate::io::exists(&**self.disk(), &path))
     }
 
-    /// Fails once if compaction has removed a tombstone that `group`, which reads at `position`, has not seen.
-    pub(crate) fn check_tombstones(&self, log: &Log, group: &str, position: Offset) -> Result<()> {
+    /// The error for `group`, if it does not know that compaction has removed tombstones at or after its committed offset.
+    pub(crate) fn missed_tombstones(&self, log: &Log, group: &str) -> Result<Option<Error>> {
         self.groups.recall_tombstones(log, group);
-        log.check_tombstones(group, position)
-            .map_err(|e| e.context(format_args!("group {group}")))
+        let Some(removed) = log.unchecked_removal(group) else {
+            return Ok(None);
+        };
+        let position = self.committed_offset(log, group)?;
+        let missed = position.and_then(|position| log.missed_tombstones(removed, position));
+        if missed.is_none() {
+            log.note_checked_tombstones(group, Some(removed));
+        }
+        Ok(missed)
     }
 
     /// Appends a commit and notes as one batch, and keeps the group's other notes. Returns the log that the caller must sync.

@@ -269,6 +269,7 @@ impl World {
         let ((process, fs), config) = (self.machine.spawn(), self.broker_config());
         let mut options = BackupOptions::default();
         options.prune = true;
+        options.allow_transactions = true;
         let is_first = self.is_first_backup(0) && self.is_first_backup(1);
         let all = Selection::new(
             VOLUMES[..BACKUP].iter().map(PathBuf::from).collect(),

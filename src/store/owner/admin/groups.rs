@@ -166,9 +166,14 @@ impl Administration {
         }
         match offset {
             Some(offset) => {
+                // A group that is beyond the removed tombstones knows of them, even if it has not asked for records since.
+                manager.missed_tombstones(&log, stored.name())?;
                 manager.commit_offset(&log, stored.name(), offset, WriteDurability::Synced)?;
             }
-            None => manager.delete_offset(&log, stored.name())?,
+            None => {
+                manager.delete_offset(&log, stored.name())?;
+                log.forget_checked_tombstones(stored.name());
+            }
         }
         Ok(offset.unwrap_or_default())
     }

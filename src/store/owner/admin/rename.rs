@@ -151,6 +151,9 @@ impl Administration {
         }
         for (index, (log, noted)) in old.topic().logs().iter().zip(old.read()?).enumerate() {
             let position = noted.position.unwrap_or(log.start_offset());
+            if (self.context.manager().missed_tombstones(log, old.name())?).is_some() {
+                log.note_checked_tombstones(new.name(), None);
+            }
             let mut notes = noted.notes;
             // The notes beside the offset hold the state of the jobs. The marks and the last member belong to the old name.
             notes.retain(|number, value| {
@@ -188,6 +191,7 @@ impl Administration {
         // The mark is stored with the offset of the first partition.
         for log in old.topic().logs().iter().rev() {
             self.context.manager().delete_offset(log, old.name())?;
+            log.forget_checked_tombstones(old.name());
         }
         self.cursors.clear();
         self.upkeep.space_changed();

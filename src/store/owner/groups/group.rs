@@ -8,6 +8,7 @@
 //! of the worker's request, or the epoch in which a member reads in order.
 
 use super::Assignment;
+use super::tombstones::TombstoneCheck;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{MEMBERSHIP, MemberId, Membership};
 use crate::manager::WriteBatch;
@@ -43,6 +44,7 @@ pub(crate) struct Group {
     membership: Membership,
     /// Whether `members` has changed since.
     has_new_members: bool,
+    tombstones: TombstoneCheck,
 }
 
 impl Group {
@@ -61,7 +63,12 @@ impl Group {
             checked_version: None,
             membership,
             has_new_members: false,
+            tombstones: TombstoneCheck::default(),
         }
+    }
+
+    pub(crate) fn tombstones(&mut self) -> &mut TombstoneCheck {
+        &mut self.tombstones
     }
 
     /// The group has no members.

@@ -10,6 +10,7 @@ mod assignment;
 mod group;
 mod locked;
 mod starts;
+mod tombstones;
 mod transactions;
 
 use std::sync::Arc;

@@ -5,7 +5,7 @@ mod max_age;
 
 use std::ops::Range;
 
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result};
 use crate::log::{Isolation, Log, TimeTarget};
 use crate::manager::Manager;
 use crate::store::Start;
@@ -27,6 +27,14 @@ pub(crate) fn visible_end(log: &Log, session: &Session) -> Offset {
     }
 }
 
+/// Fails if an open transaction stops a reader at `position`. The kind is BUSY, because WOULD_BLOCK tells a subscription to wait.
+pub(crate) fn check_no_open_transaction(log: &Log, position: Offset) -> Result<()> {
+    log.check_decided(position).map_err(|open| {
+        let text = open.message().trim_end_matches(", or state an isolation");
+        Error::new(ErrorKind::Busy, text.to_owned()).at_offset(position)
+    })
+}
+
 /// The offset at which a new subscription starts.
 pub(crate) fn start_of(log: &Log, start: Start) -> Result<Offset> {
     let end = log.readable_end(Isolation::TxnCommitted);
@@ -37,6 +45,14 @@ pub(crate) fn start_of(log: &Log, start: Start) -> Result<Offset> {
         Start::Time(time) => log
             .offset_for_timestamp(TimeTarget::At(time))?
             .map_or(end, |found| found.offset.min(end)),
+    })
+}
+
+/// As [`start_of`], but a corrupt batch that may have the time is the start. The read then fails there or skips it, as its options say.
+pub(crate) fn first_to_read(log: &Log, start: Start) -> Result<Offset> {
+    start_of(log, start).or_else(|e| match e.offset() {
+        Some(offset) if e.is_corrupt_data() => Ok(Offset(offset)),
+        _ => Err(e),
     })
 }
 

@@ -14,11 +14,12 @@
 use std::sync::Arc;
 
 use super::Subscriptions;
-use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::store::owner::groups::{Group, GroupHandle};
 use crate::store::owner::queue::Requeued;
-use crate::store::owner::read::{Bounds, MaxAge, OnCorruption, visible_end};
+use crate::store::owner::read::{
+    Bounds, MaxAge, OnCorruption, check_no_open_transaction, visible_end,
+};
 use crate::store::owner::sessions::Session;
 use crate::store::owner::topics::Topic;
 use crate::store::owner::views;
@@ -92,12 +93,6 @@ impl Subscriptions {
                 max_age: MaxAge::of(log),
             };
             failure = self.cursors.read(log, place, bounds, &mut records).err();
-            // This follows the read, which a removal may have overlapped.
-            if let Some(handle) = &handle
-                && topic.kind() == Some(TopicKind::Table)
-            {
-                self.check_tombstones(handle, &before)?;
-            }
             if reader.group.is_none()
                 && reader.options.start == Start::Earliest
                 && records.len() > count
@@ -123,6 +118,15 @@ impl Subscriptions {
             if failure.is_some() || bytes >= FETCH_BYTES {
                 break;
             }
+        }
+        // This follows the read, which a removal of tombstones may have overlapped.
+        if let Some(handle) = &handle
+            && let Some(group) = handle.lock().in_memory()
+        {
+            let manager = self.context.manager();
+            group
+                .tombstones()
+                .run(manager, handle.stored(), reader.id)?;
         }
         if let Some(handle) = handle.as_ref().filter(|_| !records.is_empty())
             && !hand_over(handle, &records, &progress)
@@ -162,21 +166,6 @@ impl Subscriptions {
             }
         }
     }
-
-    /// Fails once if compaction has removed a tombstone that the group has not seen from `place` on.
-    fn check_tombstones(&self, handle: &GroupHandle<'_>, place: &Place) -> Result<()> {
-        let (group, manager) = (handle.stored(), self.context.manager());
-        let log = &group.topic().logs()[place.log_index as usize];
-        let checked = manager.check_tombstones(log, group.name(), place.offset);
-        if checked.is_err() {
-            // A commit after the removal tells the next owner that the group knows of it. Without one, that only repeats the error.
-            let _locked = handle.lock();
-            if let Ok(noted) = group.read_in(log) {
-                let _ = group.store(log, noted.position, &[]);
-            }
-        }
-        checked
-    }
 }
 
 /// Fails if an open transaction keeps a subscription from its end. An endless one waits for the transaction.
@@ -186,7 +175,7 @@ fn check_not_held_back(topic: &Topic, progress: &Progress) -> Result<()> {
             && place.end != Offset::MAX
             && let Some(log) = topic.logs().get(place.log_index as usize)
         {
-            log.check_decided(place.offset)?;
+            check_no_open_transaction(log, place.offset)?;
         }
     }
     Ok(())

@@ -12,6 +12,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::store::owner::groups::{Group, not_held};
 use crate::store::owner::queue::{Finishing, TokenState, WorkQueue, Worker};
 use crate::store::owner::read::OnCorruption;
+use crate::store::owner::read::check_no_open_transaction;
 use crate::store::owner::sessions::Session;
 use crate::store::protocol::{Progress, Reader, Reply, Take, View};
 use crate::store::{Nack, Token};
@@ -80,6 +81,7 @@ impl Subscriptions {
         let stored = handle.stored();
         let mut locked = handle.lock();
         let group = locked.enter(session, reader)?;
+        (group.tombstones()).run(self.context.manager(), stored, reader.id)?;
         let is_paused = group.is_paused();
         let (queue, worker) = self.begin_take(session, reader, group, take)?;
         // A paused group starts nothing, but its jobs still expire and become dead letters.
@@ -89,6 +91,9 @@ impl Subscriptions {
             if queue.is_done() {
                 // The other workers that wait for the end have reached it too.
                 stored.wake();
+                for log in topic.logs() {
+                    check_no_open_transaction(log, log.last_stable_offset())?;
+                }
                 taken = Err(Error::new(ErrorKind::End, "no record is unfinished"));
             } else {
                 queue.wake_at_next_finish();
@@ -132,7 +137,8 @@ impl Subscriptions {
         let stored = handle.stored();
         let mut locked = handle.lock();
         let group = locked.enter(session, reader)?;
-        let may_start = knows_isolations && !group.is_paused();
+        let checked = (group.tombstones()).run(self.context.manager(), stored, reader.id);
+        let may_start = knows_isolations && !group.is_paused() && checked.is_ok();
         let (queue, worker) = self.begin_take(session, reader, group, take)?;
         let mut finishing = Finishing::default();
         for &token in acks {

@@ -18,7 +18,7 @@ use crate::store::Start;
 use crate::store::owner::context::Context;
 use crate::store::owner::groups::Groups;
 use crate::store::owner::queue::Requeued;
-use crate::store::owner::read::{Cursors, start_of};
+use crate::store::owner::read::{Cursors, first_to_read, start_of};
 use crate::store::owner::sessions::{Session, Sessions};
 use crate::store::owner::timers::Timers;
 use crate::store::owner::topics::{
@@ -102,7 +102,7 @@ impl Subscriptions {
             }
             progress.places.push(Place {
                 log_index,
-                offset: start_of(log, options.start)?,
+                offset: first_to_read(log, options.start)?,
                 end,
                 missed: 0,
             });

@@ -12,7 +12,7 @@ use crate::format::group_notes::read_jobs;
 use crate::log::Log;
 use crate::sorted::SortedSet;
 use crate::store::Start;
-use crate::store::owner::read::{count_records, live_start, start_of};
+use crate::store::owner::read::{count_records, first_to_read, live_start};
 use crate::store::owner::sessions::Session;
 
 /// The key under which a queue lists its groups.
@@ -180,7 +180,7 @@ impl ListedGroups<'_> {
         let mut offsets_log = None;
         for log in topic.logs() {
             if context.manager().committed_offset(log, group)?.is_none() {
-                let offset = start_of(log, from)?;
+                let offset = first_to_read(log, from)?;
                 offsets_log = Some(context.manager().commit_noted(
                     log,
                     group,

@@ -1,0 +1,51 @@
+//! Fails one subscription of a table's group if compaction has removed a tombstone at or after the group's committed offset.
+//! `log/api/tombstones.rs` has the reason, and says how the time of a commit records what the group knows.
+//!
+//! The subscription keeps failing until it is closed, because one reply can be lost. The next one continues.
+
+use crate::config::TopicKind;
+use crate::error::{Error, Result};
+use crate::format::group_notes::{HEAD, MemberId};
+use crate::manager::Manager;
+use crate::store::owner::commits::StoredGroup;
+
+/// The member that was told of missed tombstones, and its error.
+#[derive(Default)]
+pub(crate) struct TombstoneCheck(Option<(MemberId, Error)>);
+
+impl TombstoneCheck {
+    /// Must precede each reply that gives records to `member`.
+    pub(crate) fn run(
+        &mut self,
+        manager: &Manager,
+        group: StoredGroup<'_>,
+        member: MemberId,
+    ) -> Result<()> {
+        if group.topic().kind() != Some(TopicKind::Table) {
+            return Ok(());
+        }
+        // One error covers all partitions.
+        for log in group.topic().logs() {
+            let Some(error) = manager.missed_tombstones(log, group.name())? else {
+                continue;
+            };
+            let name = group.name();
+            let context = format_args!("this subscription of group {name} has ended");
+            self.0 = Some((member, error.context(context)));
+            log.note_checked_tombstones(name, log.unchecked_removal(name));
+            // A later commit tells the next owner that the group knows. Without one, that only repeats the error. The head of the
+            // jobs is valid only beside its commit.
+            if let Ok(noted) = group.read_in(log) {
+                let head = noted
+                    .notes
+                    .get(&HEAD)
+                    .map(|head| (HEAD, Some(head.clone())));
+                let _ = group.store(log, noted.position, head.as_slice());
+            }
+        }
+        match &self.0 {
+            Some((told, error)) if *told == member => Err(error.clone()),
+            _ => Ok(()),
+        }
+    }
+}
