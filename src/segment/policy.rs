@@ -41,11 +41,6 @@ impl Consumer {
         matches!(self, Self::Read | Self::Cursor)
     }
 
-    /// Returns whether this consumer reads segments that have not been recovered since a crash.
-    pub(super) fn may_meet_torn_write(self) -> bool {
-        matches!(self, Self::Recovery | Self::Inspection)
-    }
-
     /// Returns the action for a defect. After a report, recovery does what the setting `klog.on.corruption` says. The cleaner and the
     /// copy tool stop. The other consumers can resume at the next valid batch.
     #[inline]

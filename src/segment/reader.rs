@@ -360,10 +360,7 @@ impl<'s> BatchReader<'s> {
         // `next` is the offset at which valid batches resume, or `None` if the corrupt range reaches the end of the scan.
         let next = loop {
             // `boundary` is where the next batch seems to start. `is_batch_end` says that the batch at `at` is known to end there.
-            let is_whole =
-                !self.consumer.may_meet_torn_write() || self.allowed.start < self.recovery_point;
-            let (boundary, is_batch_end) =
-                resync.next_boundary(at, &self.allowed, &is_indexed, is_whole)?;
+            let (boundary, is_batch_end) = resync.next_boundary(at, &self.allowed, &is_indexed)?;
             debug_assert!(
                 at < boundary && boundary <= self.scan.end(),
                 "the search must advance, and stay within the scan"

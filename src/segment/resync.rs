@@ -59,13 +59,11 @@ impl Resync {
     /// known to be the end of the batch at `start`.
     ///
     /// `allowed` holds the offsets that later batches may have. `is_indexed` returns whether the offset index has an entry for a batch.
-    /// `is_whole` says that the batch at `start` is no torn write, because it was synced or its log has been recovered.
     pub(super) fn next_boundary(
         &mut self,
         start: u64,
         allowed: &Range<Offset>,
         is_indexed: &dyn Fn(&Scanned) -> bool,
-        is_whole: bool,
     ) -> Result<(u64, bool)> {
         let mut head = [0; HEADER_BYTES];
         let read = self.probe.head_at(start)?;
@@ -93,8 +91,8 @@ impl Resync {
         // The corrupt batch may be a torn write, whose header is correct but whose end is missing. Assume so if the header has magic 2 and
         // the expected base offset. `claimed_end` is then the end of its stated length. A run that ends there or earlier may be one of
         // the batch's record values, and is not accepted. For any other header `claimed_end` is `start`, which rules out no run.
-        let torn_header = BatchHeader::parse(&head)
-            .filter(|h| !is_whole && h.magic == 2 && h.base_offset == allowed.start);
+        let torn_header =
+            BatchHeader::parse(&head).filter(|h| h.magic == 2 && h.base_offset == allowed.start);
         let claimed_end = torn_header.map_or(start, |h| start + u64::from(h.size_bytes));
         // Evidence 3: search for an intact batch.
         let mut from = start + 1;

@@ -16,7 +16,6 @@ fn cat_fails_or_skips_and_reports() {
         (5, ""),
         (9, ""),
         (100, ""),
-        (9, "spoil a/t-0/$first.log 100"),
         (100, "rm a/.kafka_cleanshutdown a/recovery-point*"),
     ] {
         run(&format!(
