@@ -91,10 +91,8 @@ fn a_signal_ends_an_append_that_cannot_print_its_report() {
     input.write_all(b"one\nhalf a li").unwrap();
     wait_until_read(&input);
     // SAFETY: the process is a child that has not been waited for.
-    assert_eq!(
-        unsafe { libc::kill(child.id().cast_signed(), libc::SIGTERM) },
-        0
-    );
+    let sent = unsafe { libc::kill(child.id().cast_signed(), libc::SIGTERM) };
+    assert_eq!(sent, 0);
     assert_eq!(child.wait().unwrap().signal(), Some(libc::SIGTERM));
     assert_eq!(shell.run("klog cat logs t-0 --template %V"), "one\n");
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use klog::ErrorKind;
 use klog::TopicKind::Table;
-use klog::store::{Message, SimProcess, Subscription, Topic};
+use klog::store::{Message, Position, SimProcess, Subscription, Topic, admin};
 
 use crate::setup::*;
 use crate::support::random::Random;
@@ -42,7 +42,7 @@ fn join(process: &SimProcess) -> Subscription {
 fn with_missed_tombstones(sim: &Sim) -> SimProcess {
     let owner = start(sim);
     let topic = declare(owner.store(), "t", Table, |options| {
-        options.partitions = Some(2)
+        options.partitions = Some(2);
     })
     .unwrap();
     for key in b'a'..b'i' {
@@ -65,7 +65,7 @@ fn with_missed_tombstones(sim: &Sim) -> SimProcess {
 fn assert_told(member: &Subscription) {
     // A reply may be lost, so the error stays.
     for _ in 0..2 {
-        let text = "has ended: compaction has removed tombstones of t-";
+        let text = "needs a new subscription: compaction has removed tombstones of t-";
         fails(member.receive(NOW), ErrorKind::OffsetOutOfRange, text);
     }
     member.close();
@@ -92,6 +92,36 @@ fn one_subscription_of_each_group_fails_and_the_next_continues() {
         }
         let new = owner.store().named("t").subscribe("new").unwrap();
         assert!(!drain(&new).is_empty());
+    }
+}
+
+#[test]
+fn a_group_that_starts_from_the_beginning_is_not_told() {
+    let sim = Sim::new();
+    let owner = start(&sim);
+    let topic = owner.store().topic("t", Table).unwrap();
+    topic.subscribe("idle").unwrap().close();
+    put(&topic, b'a', Some("1"));
+    let member = join(&owner);
+    owner
+        .store()
+        .ack(member.receive(NOW).unwrap().token, NOW)
+        .unwrap();
+    member.close();
+    put(&topic, b'a', None);
+    expire_tombstones(&sim, &owner);
+    let first = read(&topic)[0].offset;
+    admin::delete_records(
+        &topic,
+        vec![Position {
+            partition: 0,
+            offset: first,
+        }],
+    )
+    .unwrap();
+    admin::reset(&topic, "cache", vec![(0, Some(first))]).unwrap();
+    for member in [join(&owner), topic.subscribe("idle").unwrap()] {
+        assert_eq!(member.receive(NOW).unwrap().offset, first);
     }
 }
 

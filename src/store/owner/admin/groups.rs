@@ -164,16 +164,17 @@ impl Administration {
                 return Ok(first);
             }
         }
-        match offset {
-            Some(offset) => {
-                // A group that is beyond the removed tombstones knows of them, even if it has not asked for records since.
-                manager.missed_tombstones(&log, stored.name())?;
-                manager.commit_offset(&log, stored.name(), offset, WriteDurability::Synced)?;
+        if let Some(offset) = offset {
+            // This notes that a group beyond the removed tombstones knows of them. One that rebuilds from the start needs none.
+            if manager.missed_tombstones(&log, stored.name())?.is_some()
+                && offset <= log.start_offset()
+            {
+                log.note_checked_tombstones(stored.name(), log.unchecked_removal(stored.name()));
             }
-            None => {
-                manager.delete_offset(&log, stored.name())?;
-                log.forget_checked_tombstones(stored.name());
-            }
+            manager.commit_offset(&log, stored.name(), offset, WriteDurability::Synced)?;
+        } else {
+            manager.delete_offset(&log, stored.name())?;
+            log.forget_checked_tombstones(stored.name());
         }
         Ok(offset.unwrap_or_default())
     }

@@ -113,6 +113,11 @@ impl Assignment {
         }
     }
 
+    /// The offset after the records that the group is known to have received from a partition.
+    pub(super) fn next_undelivered(&self, log_index: usize) -> Offset {
+        self.delivered_below.as_ref().unwrap_or(&self.committed)[log_index]
+    }
+
     /// Whether a record is sure to be delivered from now on. The successor of a member that has gone gets all uncommitted records.
     pub(super) fn will_deliver(
         &self,

@@ -11,7 +11,7 @@ use super::Assignment;
 use super::tombstones::TombstoneCheck;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{MEMBERSHIP, MemberId, Membership};
-use crate::manager::WriteBatch;
+use crate::manager::{Manager, WriteBatch};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::commits::{RECHECK, StoredGroup};
 use crate::store::owner::queue::{Finishing, TokenState, WorkQueue};
@@ -67,8 +67,14 @@ impl Group {
         }
     }
 
-    pub(crate) fn tombstones(&mut self) -> &mut TombstoneCheck {
-        &mut self.tombstones
+    /// Fails if the group has missed a tombstone, and `member` is the one to be told.
+    pub(crate) fn check_tombstones(
+        &mut self,
+        manager: &Manager,
+        stored: StoredGroup<'_>,
+        member: MemberId,
+    ) -> Result<()> {
+        self.tombstones.run(manager, &self.mode, stored, member)
     }
 
     /// The group has no members.

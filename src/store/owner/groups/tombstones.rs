@@ -3,21 +3,24 @@
 //!
 //! The subscription keeps failing until it is closed, because one reply can be lost. The next one continues.
 
+use super::Mode;
 use crate::config::TopicKind;
 use crate::error::{Error, Result};
 use crate::format::group_notes::{HEAD, MemberId};
 use crate::manager::Manager;
 use crate::store::owner::commits::StoredGroup;
+use crate::types::Offset;
 
 /// The member that was told of missed tombstones, and its error.
 #[derive(Default)]
-pub(crate) struct TombstoneCheck(Option<(MemberId, Error)>);
+pub(super) struct TombstoneCheck(Option<(MemberId, Error)>);
 
 impl TombstoneCheck {
     /// Must precede each reply that gives records to `member`.
-    pub(crate) fn run(
+    pub(super) fn run(
         &mut self,
         manager: &Manager,
+        mode: &Mode,
         group: StoredGroup<'_>,
         member: MemberId,
     ) -> Result<()> {
@@ -25,13 +28,15 @@ impl TombstoneCheck {
             return Ok(());
         }
         // One error covers all partitions.
-        for log in group.topic().logs() {
+        for (log_index, log) in group.topic().logs().iter().enumerate() {
             let Some(error) = manager.missed_tombstones(log, group.name())? else {
                 continue;
             };
             let name = group.name();
-            let context = format_args!("this subscription of group {name} has ended");
-            self.0 = Some((member, error.context(context)));
+            if has_read(mode, log_index) {
+                let context = format_args!("group {name} needs a new subscription");
+                self.0 = Some((member, error.context(context)));
+            }
             log.note_checked_tombstones(name, log.unchecked_removal(name));
             // A later commit tells the next owner that the group knows. Without one, that only repeats the error. The head of the
             // jobs is valid only beside its commit.
@@ -48,4 +53,16 @@ impl TombstoneCheck {
             _ => Ok(()),
         }
     }
+}
+
+/// Whether the group is beyond offset 0 in a partition. Otherwise it has no value to keep.
+fn has_read(mode: &Mode, log_index: usize) -> bool {
+    let next = match mode {
+        Mode::Ordered(assignment) => assignment.next_undelivered(log_index),
+        Mode::Parallel(queue) => {
+            let jobs = queue.jobs();
+            jobs.state_of(jobs.source(log_index)).next()
+        }
+    };
+    next > Offset::ZERO
 }

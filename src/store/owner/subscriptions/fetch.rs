@@ -15,6 +15,8 @@ use std::sync::Arc;
 
 use super::Subscriptions;
 use crate::error::{Error, ErrorKind, Result};
+use crate::log::Log;
+use crate::manager::Manager;
 use crate::store::owner::groups::{Group, GroupHandle};
 use crate::store::owner::queue::Requeued;
 use crate::store::owner::read::{
@@ -67,13 +69,7 @@ impl Subscriptions {
         // An error is returned only if nothing was read before it. The next fetch meets it again.
         let mut failure = None;
         for place in progress.places.iter_mut().take(topic.logs().len()) {
-            let log = topic.logs().get(place.log_index as usize).ok_or_else(|| {
-                Error::invalid_argument(format!(
-                    "topic {} has no partition {}",
-                    topic.name(),
-                    place.log_index
-                ))
-            })?;
+            let log = log_at(&topic, place)?;
             if place.offset >= log.last_stable_offset() {
                 // A read-only store must look for what the owner has appended.
                 topic.refresh(log)?;
@@ -119,17 +115,8 @@ impl Subscriptions {
                 break;
             }
         }
-        // This follows the read, which a removal of tombstones may have overlapped.
         if let Some(handle) = &handle
-            && let Some(group) = handle.lock().in_memory()
-        {
-            let manager = self.context.manager();
-            group
-                .tombstones()
-                .run(manager, handle.stored(), reader.id)?;
-        }
-        if let Some(handle) = handle.as_ref().filter(|_| !records.is_empty())
-            && !hand_over(handle, &records, &progress)
+            && !hand_over(self.context.manager(), handle, reader, &records, &progress)?
         {
             return self.wait(&topic, session, version, None);
         }
@@ -168,14 +155,21 @@ impl Subscriptions {
     }
 }
 
+fn log_at<'a>(topic: &'a Topic, place: &Place) -> Result<&'a Arc<Log>> {
+    topic.logs().get(place.log_index as usize).ok_or_else(|| {
+        Error::invalid_argument(format!(
+            "topic {} has no partition {}",
+            topic.name(),
+            place.log_index
+        ))
+    })
+}
+
 /// Fails if an open transaction keeps a subscription from its end. An endless one waits for the transaction.
 fn check_not_held_back(topic: &Topic, progress: &Progress) -> Result<()> {
     for place in &progress.places {
-        if place.offset < place.end
-            && place.end != Offset::MAX
-            && let Some(log) = topic.logs().get(place.log_index as usize)
-        {
-            check_no_open_transaction(log, place.offset)?;
+        if place.offset < place.end && place.end != Offset::MAX {
+            check_no_open_transaction(log_at(topic, place)?, place.offset)?;
         }
     }
     Ok(())
@@ -211,19 +205,32 @@ fn unpinned_end(topic: &Topic, place: &Place, end: Offset) -> Offset {
     pinned.unwrap_or(end)
 }
 
-/// Tells the group that its member gets these records. Returns false if one was pinned during the read, so that it must get none.
-fn hand_over(handle: &GroupHandle<'_>, records: &[Delivery], progress: &Progress) -> bool {
+/// Tells the group that its member gets these records. Returns false if one was pinned during the read, so that it must get none. The
+/// check of the tombstones also follows the read, which a removal may have overlapped.
+fn hand_over(
+    manager: &Manager,
+    handle: &GroupHandle<'_>,
+    reader: &Reader,
+    records: &[Delivery],
+    progress: &Progress,
+) -> Result<bool> {
     let mut locked = handle.lock();
+    if let Some(group) = locked.in_memory() {
+        group.check_tombstones(manager, handle.stored(), reader.id)?;
+    }
+    if records.is_empty() {
+        return Ok(true);
+    }
     let pins = handle.stored().topic().pins();
     let is_pinned =
         |record: &Delivery| pins.holds_back(record.token.log_index as usize, record.offset);
     if records.iter().any(is_pinned) {
-        return false;
+        return Ok(false);
     }
     if let Some(assignment) = locked.in_memory().and_then(Group::assignment) {
         assignment.note_delivered(progress);
     }
-    true
+    Ok(true)
 }
 
 /// Moves the places back that are beyond records which were replaced since they were read. Returns whether there were any.

@@ -81,7 +81,7 @@ impl Subscriptions {
         let stored = handle.stored();
         let mut locked = handle.lock();
         let group = locked.enter(session, reader)?;
-        (group.tombstones()).run(self.context.manager(), stored, reader.id)?;
+        group.check_tombstones(self.context.manager(), stored, reader.id)?;
         let is_paused = group.is_paused();
         let (queue, worker) = self.begin_take(session, reader, group, take)?;
         // A paused group starts nothing, but its jobs still expire and become dead letters.
@@ -137,7 +137,7 @@ impl Subscriptions {
         let stored = handle.stored();
         let mut locked = handle.lock();
         let group = locked.enter(session, reader)?;
-        let checked = (group.tombstones()).run(self.context.manager(), stored, reader.id);
+        let checked = group.check_tombstones(self.context.manager(), stored, reader.id);
         let may_start = knows_isolations && !group.is_paused() && checked.is_ok();
         let (queue, worker) = self.begin_take(session, reader, group, take)?;
         let mut finishing = Finishing::default();
