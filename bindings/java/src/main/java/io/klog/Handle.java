@@ -22,6 +22,7 @@ final class Handle extends PhantomReference<Object> {
     /** A phantom reference must be reachable to be enqueued. The class's monitor guards this set and {@link #cleaner}. */
     private static final Set<Handle> OPEN = new HashSet<>();
     private static final AtomicLong LEAKED = new AtomicLong();
+    private static final AtomicLong LEAKED_WITHOUT_PARENT = new AtomicLong();
     private static Thread cleaner;
 
     final long id;
@@ -107,6 +108,9 @@ final class Handle extends PhantomReference<Object> {
         if (!unregister(this)) {
             return;
         }
+        if (parent == null) {
+            LEAKED_WITHOUT_PARENT.incrementAndGet();
+        }
         if (LEAKED.incrementAndGet() == 1) {
             Loggers.of(null).log(Level.WARNING, "a " + what + " was not closed before it was collected; "
                     + (opened == null ? "-Dklog.debug=true tells where it was opened; " : "")
@@ -165,8 +169,9 @@ final class Handle extends PhantomReference<Object> {
         return LEAKED.get();
     }
 
-    /** Resets the count, for tests. */
-    static void forgetLeaks() {
+    /** Resets the count, for tests. Returns how many of those owners had no parent that would have closed them. */
+    static long forgetLeaks() {
         LEAKED.set(0);
+        return LEAKED_WITHOUT_PARENT.getAndSet(0);
     }
 }

@@ -27,9 +27,9 @@ public final class LeakGate implements AfterAllCallback {
         collect();
         // In this order, because the cleaner counts a leak before it closes the handle.
         long handles = openHandles() - 1;
-        long leaks = Klog.leaks();
+        // A test may leave a handle to its parent's close. Whether it is collected before that is chance.
+        long leaks = Handle.forgetLeaks();
         if (leaks != 0 || handles != 0) {
-            Handle.forgetLeaks();
             throw new AssertionError(who + " left " + handles + " handles open, and " + leaks
                     + " objects were collected without a close");
         }

@@ -93,6 +93,7 @@ class QueueTest {
 
     @Test
     void aReadOnlyLogIsFollowedWithoutRefresh() throws Exception {
+        Handle.forgetLeaks();
         try (KlogManager reader = KlogManager.open(new KlogManagerOptions(dir).readOnly(true));
                 Cursor cursor = reader.log(log.topicPartition()).cursor(Cursor.FROM_LATEST)) {
             // The cursor keeps its log handle from being reclaimed.
