@@ -2,6 +2,7 @@ import base64
 import json
 import os
 import subprocess
+from contextlib import nullcontext
 
 import pytest
 from support import ROOT
@@ -31,7 +32,12 @@ def test_a_brokers_records_equal_those_of_the_command(tmp_path, name):
         topics = store.status().topics
         assert topics.keys() >= {log.name.removesuffix("-0") for log in path.glob("[!_]*-0")}
         for topic in topics:
-            records = sorted(store.topic(topic).subscribe(stop_at_end=True), key=lambda record: record.partition)
+            records = []
+            command = subprocess.run([os.environ["KLOG_COMMAND"], "cat", path, topic], capture_output=True, check=False)
+            is_held_back = b"open transaction" in command.stderr
+            with pytest.raises(klog.BusyError, match="open transaction") if is_held_back else nullcontext():
+                records.extend(store.topic(topic).subscribe(stop_at_end=True))
+            records.sort(key=lambda record: record.partition)
             read = [(r.partition, r.offset, r.timestamp_ms, r.key, r.value, r.headers) for r in records]
             assert read == list(cat(path, topic)), topic
             total += len(read)
