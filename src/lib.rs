@@ -124,7 +124,6 @@ pub mod repair;
 pub mod segment;
 #[doc(hidden)]
 pub mod service;
-mod sorted;
 #[doc(hidden)]
 pub mod state;
 pub mod store;

@@ -23,7 +23,6 @@ pub use crate::log::shell_word;
 pub use crate::manager::{check_all_named, check_mounted, lost_logs};
 pub use crate::service::tail::start_of_tail;
 pub use crate::service::tombstones::has_kept_tombstones;
-pub use crate::sorted::{OrderBy, SortedMap, SortedSet};
 pub use crate::store::for_command::{
     check_can_commit, check_not_paused, dead_letters, describe_incomplete, expired_times,
     has_dead_letters_of, home_topic, is_dead_letter_queue, is_job_id, key_reader, lists_groups,

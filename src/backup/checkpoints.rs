@@ -1,5 +1,6 @@
 //! The checkpoints of a copy's target. Each file is read once and rewritten a few times, however many logs there are.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -9,7 +10,6 @@ use crate::format::checkpoint::{
 };
 use crate::inspect::read_offsets;
 use crate::io::{FileSystem, replace_file};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Offset, TopicPartition};
 
 /// One checkpoint file.
@@ -50,9 +50,9 @@ pub(super) struct Checkpoints {
     recovery_points: Checkpoint,
     high_watermarks: Checkpoint,
     /// The logs that are still to be installed, and whose recovery points were not lowered in advance.
-    upcoming: SortedSet<TopicPartition>,
+    upcoming: BTreeSet<TopicPartition>,
     /// The former recovery points of the logs that were lowered in advance, and have not changed since.
-    unchanged: SortedMap<TopicPartition, Offset>,
+    unchanged: BTreeMap<TopicPartition, Offset>,
 }
 
 impl Checkpoints {
@@ -69,8 +69,8 @@ impl Checkpoints {
             replicas: read(REPLICA_FILE)?,
             recovery_points: read(RECOVERY_POINT_FILE)?,
             high_watermarks: read(HIGH_WATERMARK_FILE)?,
-            upcoming: SortedSet::new(),
-            unchanged: SortedMap::new(),
+            upcoming: BTreeSet::new(),
+            unchanged: BTreeMap::new(),
         })
     }
 

@@ -1,5 +1,6 @@
 //! Compares a log with its copy before anything is written: what is new, and whether the copy would lose records.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::error::{Error, Result};
@@ -8,7 +9,6 @@ use crate::format::check;
 use crate::io::FileIdentity;
 use crate::log::{Log, is_filler, with_limits};
 use crate::segment::{BatchReader, Consumer, IndexCheck, Scanned, Segment, Step};
-use crate::sorted::SortedMap;
 use crate::types::Offset;
 
 /// A segment of the source.
@@ -33,7 +33,7 @@ pub(super) struct Read {
 }
 
 /// The intact source segments that were read, by base offset, with their identity and size.
-pub(super) type Verified = SortedMap<Offset, ((FileIdentity, u64), Read)>;
+pub(super) type Verified = BTreeMap<Offset, ((FileIdentity, u64), Read)>;
 
 /// How the segments of a copy change. The lists hold base offsets in ascending order.
 #[derive(Default)]

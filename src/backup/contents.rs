@@ -4,6 +4,7 @@
 //! and repeats the earlier entries of the others, so that it never describes a log's loss as its content. Exactly the listed logs have
 //! a marker.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,23 +18,22 @@ use crate::inspect::inventory::{
     DIR_FILES, file_names, has_marker, log_names, measure, measure_from, read,
 };
 use crate::io::{FileSystem, OpenMode, exists, remove_file_if_exists, replace_file};
-use crate::sorted::{SortedMap, SortedSet};
 
 /// The files of a log, by name.
-pub(super) type Files = SortedMap<String, Item>;
+pub(super) type Files = BTreeMap<String, Item>;
 
 pub(super) struct Contents {
     fs: Arc<dyn FileSystem>,
     dir: PathBuf,
     /// The logs whose files are known, by the name of their directory.
-    logs: SortedMap<String, Files>,
+    logs: BTreeMap<String, Files>,
     is_void: bool,
 }
 
 impl Contents {
     /// Reads the entries that are still valid.
     pub(super) fn read(fs: &Arc<dyn FileSystem>, dir: &Path) -> Result<Self> {
-        let mut logs = SortedMap::new();
+        let mut logs = BTreeMap::new();
         if let Some(Ok(stored)) = read(&**fs, dir)? {
             for log in log_names(&**fs, dir)? {
                 if stored.items.contains_key(&log)
@@ -104,7 +104,7 @@ impl Contents {
     }
 
     /// Writes the file, unless nothing has changed. `unclean` has the partition directories that may have unsynced changes.
-    pub(super) fn store(&self, unclean: &SortedSet<PathBuf>) -> Result<()> {
+    pub(super) fn store(&self, unclean: &BTreeSet<PathBuf>) -> Result<()> {
         if !self.is_void || self.logs.is_empty() {
             return Ok(());
         }

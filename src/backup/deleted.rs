@@ -15,7 +15,6 @@ use crate::format::{partition_metadata, store_file};
 use crate::inspect::view::partitions;
 use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed};
 use crate::manager::{PresentLogs, read_store_file, remove_tree, stored_log_id};
-use crate::sorted::OrderBy;
 use crate::types::{TimestampMs, TopicPartition};
 
 const PRUNE: &str = "remove it with --prune, or the library's prune option";
@@ -148,7 +147,7 @@ impl Run<'_> {
     fn report_set_aside(&mut self, to: usize, prunes: bool) -> Result<()> {
         let (fs, path) = (self.targets[to].fs.clone(), self.targets[to].path.clone());
         let mut entries = fs.list(&path)?;
-        entries.order_by(|a, b| a.name.cmp(&b.name));
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
         for entry in entries {
             let Some(partition) = set_aside_as(&entry.name) else {
                 continue;

@@ -7,6 +7,7 @@
 //! Two passes that find the same ends have seen the logs at one moment. If the owner never pauses for that long, the ends may include
 //! a plain append that followed an excluded write, as those of a backup may.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -17,12 +18,11 @@ use crate::format::journal::{self, Content, ENTRIES_AT, FILE_BYTES_MAX, Part};
 use crate::io::{FileSystem, OpenMode, read_parsed};
 use crate::log::Log;
 use crate::manager::Manager;
-use crate::sorted::{OrderBy, SortedMap};
 use crate::types::{Offset, TopicPartition, to_usize};
 
 const PASSES_MAX: usize = 8;
 
-pub(crate) type Ends = SortedMap<TopicPartition, Offset>;
+pub(crate) type Ends = BTreeMap<TopicPartition, Offset>;
 
 /// Refreshes the logs of `manager`, and returns ends for them that split no atomic write. Fails with an error that
 /// `is_changed_meanwhile` if the owner was too fast.
@@ -34,7 +34,7 @@ pub(crate) fn refresh_to_one_instant(
     let path = dir.join(journal::FILE);
     let owner = Owner::of(fs, dir)?;
     let mut logs = manager.logs();
-    logs.order_by_key(|log| !has_positions(log.partition()));
+    logs.sort_by_key(|log| !has_positions(log.partition()));
     let refresh_all = || {
         let refresh = |log: &Arc<Log>| {
             manager.refresh_log(log)?;

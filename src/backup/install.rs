@@ -33,7 +33,6 @@ use crate::log::{
     start_marker,
 };
 use crate::segment::{path_of, remove_files};
-use crate::sorted::OrderBy;
 use crate::types::Offset;
 
 impl Target {
@@ -304,7 +303,7 @@ fn change_segments(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
             .sync()?;
     }
     let mut swapped = [&layout.swapped[..], &layout.bounds].concat();
-    swapped.order();
+    swapped.sort();
     if let Some((lowest, others)) = swapped.split_first() {
         // The new segments may lack the tombstones of these deleted records.
         let mut deleted = layout.obsolete.iter().take_while(|base| *base < lowest);

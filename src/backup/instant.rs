@@ -10,6 +10,7 @@
 //! A store's queue loses finished records in the middle too. So its segments are listed before anything else, and the copy counts
 //! only if the cleaner has rewritten none of them since.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use super::sources::Sources;
@@ -22,7 +23,6 @@ use crate::inspect::view::{Bound, Listing, holders, partitions};
 use crate::io::{FileIdentity, FileSystem, OpenMode, exists, read_parsed};
 use crate::log::Finding;
 use crate::segment::path_of;
-use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::types::{Offset, TopicPartition};
 
 /// The journals are read again after this many logs, before their entries are overwritten.
@@ -33,7 +33,7 @@ const INSTANTS_MAX: usize = 5;
 /// The same for a segment that was compacted, which a busy queue does far more often.
 const COMPACTIONS_MAX: usize = 50;
 
-pub(super) type Bounds = SortedMap<TopicPartition, Bound>;
+pub(super) type Bounds = BTreeMap<TopicPartition, Bound>;
 
 /// Who has a log directory.
 pub(super) struct Owner {
@@ -78,7 +78,7 @@ struct Tail<'a> {
     last: u64,
     first: u64,
     /// The log, the segment and the first and last position of each part.
-    entries: SortedMap<u64, Vec<(TopicPartition, Offset, [u64; 2])>>,
+    entries: BTreeMap<u64, Vec<(TopicPartition, Offset, [u64; 2])>>,
 }
 
 pub(super) fn overtaken() -> Error {
@@ -256,7 +256,7 @@ impl Sources<'_> {
                 Ok(self.planned.clone())
             }
         };
-        let (logs, mut starts) = (list()?, SortedMap::new());
+        let (logs, mut starts) = (list()?, BTreeMap::new());
         for source in &mut self.dirs {
             source.live.release_held();
             for log in &logs {
@@ -287,7 +287,7 @@ impl Sources<'_> {
 fn read(
     fs: &dyn FileSystem,
     owners: &[Owner],
-    list: impl Fn() -> Result<SortedSet<TopicPartition>>,
+    list: impl Fn() -> Result<BTreeSet<TopicPartition>>,
 ) -> Result<Option<Bounds>> {
     for _ in 0..ATTEMPTS_MAX {
         match attempt(fs, owners, &list) {
@@ -302,7 +302,7 @@ fn read(
 fn attempt(
     fs: &dyn FileSystem,
     owners: &[Owner],
-    list: impl Fn() -> Result<SortedSet<TopicPartition>>,
+    list: impl Fn() -> Result<BTreeSet<TopicPartition>>,
 ) -> Result<Bounds> {
     let dirs: Vec<_> = owners.iter().map(|owner| owner.dir.clone()).collect();
     let writing = owners.iter().filter(|owner| owner.writes_atomically);
@@ -314,7 +314,7 @@ fn attempt(
             excluded: 0,
             last: 0,
             first: 0,
-            entries: SortedMap::new(),
+            entries: BTreeMap::new(),
         })
         .collect();
     let mut bounds = Bounds::new();
@@ -340,7 +340,7 @@ fn attempt(
             }
         }
         // An included commit may rely on writes in other directories, so theirs are chosen later.
-        tails.order_by_key(|tail| {
+        tails.sort_by_key(|tail| {
             !bounds
                 .iter()
                 .any(|(log, bound)| has_positions(log) && bound.is_in(tail.dir))

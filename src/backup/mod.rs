@@ -26,6 +26,7 @@ mod state;
 mod target;
 mod transactions;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -39,7 +40,6 @@ use crate::inspect::{Selection, ensure_is_dir, is_within};
 use crate::io::{EntryKind, FileSystem, absolute, exists, read_file};
 use crate::log::{Finding, FindingKind, check_link};
 use crate::manager::{introduce_siblings, read_store_file};
-use crate::sorted::{OrderBy, SortedSet};
 use crate::types::{Offset, TopicPartition};
 
 pub(crate) use local::check_is_local;
@@ -290,7 +290,7 @@ struct Run<'a> {
     /// For each source: whether it has a target of its own that receives all its logs.
     is_mirrored: Vec<bool>,
     /// The logs that were staged or have failed.
-    found: SortedSet<TopicPartition>,
+    found: BTreeSet<TopicPartition>,
     /// Whether a source has ever had an atomic write, as of the last staged log.
     has_atomic_writes: bool,
     has_failed: bool,
@@ -322,7 +322,7 @@ impl<'a> Run<'a> {
             targets,
             misplaced,
             is_mirrored: vec![only.is_empty() && dirs.len() <= paths.len(); dirs.len()],
-            found: SortedSet::new(),
+            found: BTreeSet::new(),
             has_atomic_writes: false,
             has_failed: false,
             done: Backup {
@@ -430,7 +430,7 @@ impl<'a> Run<'a> {
         introduce_siblings(&*self.targets[0].fs, &paths, &paths)?;
         self.done
             .copied
-            .order_by(|a, b| a.partition.cmp(&b.partition));
+            .sort_by(|a, b| a.partition.cmp(&b.partition));
         Ok(is_atomic)
     }
 

@@ -5,6 +5,8 @@
 //! If a source has had atomic writes, its logs fit together only at one instant. An update then stages all logs first, and
 //! installs none unless all are ready. Each changed log is marked as incomplete until it is installed.
 
+use std::collections::BTreeSet;
+
 use super::instant::Bounds;
 use super::stage::Staged;
 use super::{Run, has_positions};
@@ -13,7 +15,6 @@ use crate::format::journal::USED_FILE;
 use crate::inspect::view::{holders, partitions};
 use crate::io::exists;
 use crate::log::FindingKind;
-use crate::sorted::SortedSet;
 use crate::types::TopicPartition;
 
 /// Staged logs, each with the index of its target.
@@ -65,7 +66,7 @@ impl Run<'_> {
         let mut waiting = Waiting::new();
         let bounded = self.sources.bounds.iter().flat_map(Bounds::keys);
         let all = self.sources.planned.iter().chain(bounded).cloned();
-        let (offsets, mut others): (SortedSet<_>, SortedSet<_>) = all.partition(has_positions);
+        let (offsets, mut others): (BTreeSet<_>, BTreeSet<_>) = all.partition(has_positions);
         for partition in &offsets {
             self.stage_or_copy(partition, &mut waiting)?;
         }

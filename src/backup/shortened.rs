@@ -4,6 +4,7 @@
 //! else: it can lag, and a pass can remove records without raising it. So any other record counts as lost only if compaction could not
 //! have removed it: it has a value, and neither side has a later record with its key.
 
+use std::collections::BTreeMap;
 use std::hash::Hasher;
 use std::sync::Arc;
 
@@ -15,7 +16,6 @@ use crate::format::decoder::RecordDecoder;
 use crate::format::record::Record;
 use crate::log::with_limits;
 use crate::segment::{BatchReader, Consumer, Scanned, Segment};
-use crate::sorted::SortedMap;
 use crate::types::Offset;
 
 /// A few lost keys are proof enough, so memory is spent on only this many.
@@ -37,7 +37,7 @@ pub(super) fn first_lost(
         source.start
     };
     // The last offset of each missing key, by the hash of the key.
-    let mut missing = SortedMap::new();
+    let mut missing = BTreeMap::new();
     for (segment, limit) in with_limits(held, Offset::MAX) {
         let Some(part) = source.part(segment.base_offset()) else {
             continue;
@@ -96,7 +96,7 @@ pub(super) fn first_lost(
 
 /// Removes the keys that have a later record in `segments`. Returns false if a batch cannot be decoded, and so may have any key.
 fn remove_superseded(
-    missing: &mut SortedMap<u64, Offset>,
+    missing: &mut BTreeMap<u64, Offset>,
     segments: &[Arc<Segment>],
 ) -> Result<bool> {
     let Some(lowest) = missing.values().min().copied() else {

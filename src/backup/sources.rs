@@ -1,6 +1,6 @@
 //! The directories that a backup reads, and how it loads their logs. A copy and an archive share this.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -29,7 +29,6 @@ use crate::log::{
 };
 use crate::manager::{BrokerView, StoredTopics, missing_logs, read_incomplete};
 use crate::segment::path_of;
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// A directory to read.
@@ -40,7 +39,7 @@ pub(super) struct Source {
     /// What it lacks of the selected logs, because it is an unfinished copy itself.
     pub(super) unfinished: Incomplete,
     /// Its logs and files that are missing, or that differ from its inventory: their names, and what is wrong with each.
-    pub(super) losses: SortedMap<String, Vec<String>>,
+    pub(super) losses: BTreeMap<String, Vec<String>>,
     /// The recovery points of the selected logs that it has lost. A backup keeps them, so that it gives out none of their offsets again.
     pub(super) lost_ends: Offsets,
     /// What its inventory does not list, and the backup ignores.
@@ -60,12 +59,12 @@ pub(super) struct Sources<'a> {
     pub(super) dirs: Vec<Source>,
     topics: StoredTopics,
     /// The selected logs that existed at the start.
-    pub(super) planned: SortedSet<TopicPartition>,
+    pub(super) planned: BTreeSet<TopicPartition>,
     pub(super) owners: Vec<Owner>,
     /// Where the logs end in the backup, for as long as all of them can.
     pub(super) bounds: Option<Bounds>,
     /// The segments of a store's logs from before the committed offsets were read.
-    pub(super) listings: SortedMap<TopicPartition, Listing>,
+    pub(super) listings: BTreeMap<TopicPartition, Listing>,
     /// Whether a queue was compacted after that, and so may lack a record that those offsets show as unfinished.
     pub(super) is_overtaken: bool,
 }
@@ -78,14 +77,14 @@ impl Source {
         differences: inventory::Differences,
     ) -> Result<Self> {
         let Selection { dirs, only } = selection;
-        let topics: SortedSet<_> = only.iter().map(|partition| &partition.topic).collect();
+        let topics: BTreeSet<_> = only.iter().map(|partition| &partition.topic).collect();
         let is_selected = |name: &str| {
             only.is_empty()
                 || parse_topic_partition(name).is_some_and(|of| topics.contains(&of.topic))
         };
         let mut unfinished = read_incomplete(&**fs, dir)?;
         unfinished.retain(is_selected);
-        let mut losses = SortedMap::<String, Vec<String>>::new();
+        let mut losses = BTreeMap::<String, Vec<String>>::new();
         for loss in differences.losses {
             let entry = loss
                 .path
@@ -175,7 +174,7 @@ impl<'a> Sources<'a> {
             planned,
             owners,
             bounds: None,
-            listings: SortedMap::new(),
+            listings: BTreeMap::new(),
             is_overtaken: false,
             started,
         };
@@ -282,7 +281,7 @@ impl<'a> Sources<'a> {
 }
 
 /// Returns the selected logs, or the mistake that the selection shows.
-fn selected_logs(fs: &dyn FileSystem, selection: &Selection) -> Result<SortedSet<TopicPartition>> {
+fn selected_logs(fs: &dyn FileSystem, selection: &Selection) -> Result<BTreeSet<TopicPartition>> {
     for source in &selection.dirs {
         if !is_log_dir(fs, source)? {
             let text = format!(

@@ -1,5 +1,6 @@
 //! Writes what the copy of a log lacks into files beside it. No load uses them, so the copy does not change.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,7 +33,6 @@ use crate::log::{
 };
 use crate::manager::{check_topic_case, stored_log_id};
 use crate::segment::{Segment, path_of};
-use crate::sorted::SortedMap;
 use crate::types::{Offset, TimestampMs, TopicPartition, to_usize};
 
 /// An update that is ready to be installed. It no longer depends on the source.
@@ -130,7 +130,7 @@ struct Stager<'a> {
     held: Vec<Arc<Segment>>,
     /// What earlier attempts have read and written, so that a long log is copied in spite of retention.
     verified: Verified,
-    written: SortedMap<PathBuf, (FileIdentity, u64)>,
+    written: BTreeMap<PathBuf, (FileIdentity, u64)>,
 }
 
 impl Run<'_> {
@@ -284,7 +284,7 @@ impl<'a> Stager<'a> {
             held_fs,
             held,
             verified: Verified::new(),
-            written: SortedMap::new(),
+            written: BTreeMap::new(),
         })
     }
 

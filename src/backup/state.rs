@@ -1,5 +1,6 @@
 //! What a backup takes from a loaded log besides its segments. All of it must fit the records that the backup has.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -12,7 +13,6 @@ use crate::inspect::view::View;
 use crate::io::{File, open_bounded};
 use crate::log::{Log, group_files, incomplete_snapshots};
 use crate::segment::{Consumer, Scanned, path_of};
-use crate::sorted::SortedSet;
 use crate::state::epochs::EpochCache;
 use crate::types::Offset;
 
@@ -60,7 +60,7 @@ pub(super) fn snapshots(view: &View<'_>, log: &Log) -> Result<Vec<SnapshotSource
     } else {
         Vec::new()
     };
-    let mut offsets = SortedSet::from([log.ends().0.segment_base, end]);
+    let mut offsets = BTreeSet::from([log.ends().0.segment_base, end]);
     if !log.config().rules.follows_kafka {
         offsets.extend(log.segments().first().map(|first| first.base_offset()));
     }

@@ -1,5 +1,6 @@
 //! A locked directory that receives copies: its clean-shutdown marker, and its record of what is unfinished.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,7 +20,6 @@ use crate::io::{
 use crate::log::Finding;
 use crate::log::verdict::Policy;
 use crate::manager::{read_incomplete, remove_tree};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::TopicPartition;
 
 /// The suffix of a staged segment.
@@ -32,13 +32,13 @@ pub(super) struct Target {
     pub(super) path: PathBuf,
     pub(super) checkpoints: Checkpoints,
     pub(super) contents: Contents,
-    logs: SortedSet<TopicPartition>,
+    logs: BTreeSet<TopicPartition>,
     /// The entries that are not shut down cleanly.
-    unclean: SortedSet<PathBuf>,
+    unclean: BTreeSet<PathBuf>,
     has_marker: bool,
     incomplete: Incomplete,
     /// The entries that stay incomplete, because the source has lost them or a part of them.
-    inherited_losses: SortedMap<String, u32>,
+    inherited_losses: BTreeMap<String, u32>,
     /// Whether the file lags behind `incomplete`.
     has_completed: bool,
     _lock: Box<dyn FileLock>,
@@ -71,7 +71,7 @@ impl Target {
         let replayed = crate::log::complete_writes(&*fs, path, policy)?;
         findings.extend(replayed.into_iter().filter(|found| found.status.is_some()));
         let has_marker = exists(&*fs, &path.join(marker::FILE))?;
-        let (mut logs, mut unclean) = (SortedSet::new(), SortedSet::new());
+        let (mut logs, mut unclean) = (BTreeSet::new(), BTreeSet::new());
         let scratch = format!(".{:032}-delete", 0);
         for entry in fs.list(path)? {
             let (dir, kind) = (path.join(&entry.name), classify_dir(&entry.name));
@@ -90,7 +90,7 @@ impl Target {
             checkpoints: Checkpoints::read(&fs, path)?,
             contents: Contents::read(&fs, path)?,
             incomplete: read_incomplete(&*fs, path)?,
-            inherited_losses: SortedMap::new(),
+            inherited_losses: BTreeMap::new(),
             fs,
             path: path.to_path_buf(),
             logs,
@@ -116,10 +116,7 @@ impl Target {
         self.mark_incomplete(entries)
     }
 
-    pub(super) fn logs_other_than(
-        &self,
-        others: &SortedSet<TopicPartition>,
-    ) -> Vec<TopicPartition> {
+    pub(super) fn logs_other_than(&self, others: &BTreeSet<TopicPartition>) -> Vec<TopicPartition> {
         self.logs.difference(others).cloned().collect()
     }
 

@@ -4,11 +4,11 @@
 //! through which other threads read its progress and ask it to stop. This is only the state machine; the log manager does the locking,
 //! waiting and waking. Implements tests/spec/cleaner.md 1.1-1.5.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::watch::Watch;
 use crate::error::{Error, ErrorKind, Result};
-use crate::sorted::SortedMap;
 use crate::types::TopicPartition;
 
 /// The state of one log. A log without a state is free to be cleaned.
@@ -44,7 +44,7 @@ pub enum Ended {
 
 /// The states of all logs.
 #[derive(Debug, Default)]
-pub struct States(SortedMap<TopicPartition, State>);
+pub struct States(BTreeMap<TopicPartition, State>);
 
 impl States {
     /// Returns whether a log is neither being cleaned nor paused.

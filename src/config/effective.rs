@@ -16,7 +16,6 @@ use super::topic_keys::{
 };
 use super::value::Value;
 use super::values::Values;
-use crate::sorted::OrderBy;
 
 /// Who uses a configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -185,7 +184,7 @@ impl Resolved {
             _ => internal_topics::overrides(facts.topic),
         };
         stated.extend(internal.stated_by(ConfigSource::InternalTopic));
-        stated.order_by_key(|(.., source)| *source);
+        stated.sort_by_key(|(.., source)| *source);
         stated
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Implements config.md 1.5, 4 and 6.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::broker_config::{BrokerConfig, check_across_keys};
@@ -10,7 +11,6 @@ use super::key::Scope;
 use super::log_config::{LogConfig, TopicDefaults, TopicOverrides};
 use super::set::{ConfigSet, ConfigWarning};
 use crate::error::Result;
-use crate::sorted::SortedMap;
 
 /// What a [`ConfigSet`] of broker keys comes to.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,7 +23,7 @@ pub struct Resolved {
     /// Everything worth a warning event when the configuration is used.
     pub warnings: Vec<ConfigWarning>,
     default_log_config: Arc<LogConfig>,
-    topics: SortedMap<String, Arc<LogConfig>>,
+    topics: BTreeMap<String, Arc<LogConfig>>,
     /// What it was made from.
     pub(super) source: ConfigSet,
 }
@@ -39,7 +39,7 @@ impl ConfigSet {
         let topic_values = self.values.to_topic_values();
         check_across_keys(&self.values, &topic_values)?;
         let topic_defaults = TopicDefaults::from_broker(topic_values)?;
-        let mut topics = SortedMap::new();
+        let mut topics = BTreeMap::new();
         for (topic, overrides) in &self.topics {
             let config = topic_defaults
                 .overlaid(overrides)

@@ -5,7 +5,7 @@
 //!
 //! Implements config.md 1.5-1.7, 7 and 8, and klog.h.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt;
 
 use super::effective::Purpose;
@@ -18,7 +18,6 @@ use super::topic_name;
 use super::value::{Value, parse};
 use super::values::{Values, find};
 use crate::error::{Error, ErrorKind, Result};
-use crate::sorted::{SortedMap, SortedSet};
 
 /// The UTF-8 byte-order mark, with which some editors start a file.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -68,9 +67,9 @@ pub struct ConfigSet {
     /// Whether that text may omit keys that the broker sets.
     pub(super) is_partial: bool,
     /// The broker keys that win over a broker's metadata: those set for one command, or changed while logs are open.
-    pub(super) on_top: SortedSet<&'static str>,
+    pub(super) on_top: BTreeSet<&'static str>,
     pub(super) values: Values,
-    pub(super) topics: SortedMap<String, TopicOverrides>,
+    pub(super) topics: BTreeMap<String, TopicOverrides>,
     warnings: Vec<ConfigWarning>,
     /// Texts of `warnings`: each is given once.
     warned: HashSet<String>,
@@ -128,9 +127,9 @@ impl ConfigSet {
             purpose: Purpose::Program,
             has_properties: false,
             is_partial: false,
-            on_top: SortedSet::new(),
+            on_top: BTreeSet::new(),
             values: Values::default(),
-            topics: SortedMap::new(),
+            topics: BTreeMap::new(),
             warnings: Vec::new(),
             warned: HashSet::new(),
         }

@@ -29,7 +29,6 @@ use crate::log::Log;
 use crate::log::escape;
 use crate::manager::{self, DirInfo, HighWatermarks, Manager, ManagerOptions, MissingDir};
 use crate::service::{Background, WarningPrinter};
-use crate::sorted::OrderBy;
 use crate::types::TimestampMs;
 
 /// Locks the log directories, then loads and recovers their logs. A directory or log that fails to load is left
@@ -312,7 +311,7 @@ fn list(manager: &Manager) -> String {
         .collect();
     let failed = manager.failed_logs().into_iter();
     logs.extend(failed.map(|f| (f.partition, f.dir, "-".to_owned(), "failed")));
-    logs.order();
+    logs.sort();
     self::lines(logs.iter().map(|(partition, dir, id, flags)| {
         format!(
             "{}\t{}\t{id}\t{flags}",

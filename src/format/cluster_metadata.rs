@@ -1,11 +1,10 @@
 //! Replays KRaft metadata records into the topics and configurations that they describe.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::schema::{self, Bytes, Thrown, metadata};
 use super::uuid::Uuid;
 use crate::error::{Error, ErrorKind, Result};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::TopicPartition;
 
 /// The level of `metadata.version` 4.4-IV2, the last of Kafka 4.4.
@@ -16,7 +15,7 @@ const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
 
 /// Keys and values by resource name.
-pub(crate) type Configs = SortedMap<String, SortedMap<String, String>>;
+pub(crate) type Configs = BTreeMap<String, BTreeMap<String, String>>;
 
 /// The part of a cluster's metadata that configures logs. It has no `Debug`, because broker keys can hold secrets.
 #[derive(Default)]
@@ -24,7 +23,7 @@ pub(crate) struct ClusterMetadata {
     pub(crate) topics: HashMap<Uuid, String>,
     pub(crate) partition_counts: HashMap<Uuid, i32>,
     /// The node ids of the registered brokers.
-    pub(crate) brokers: SortedSet<i32>,
+    pub(crate) brokers: BTreeSet<i32>,
     pub(crate) topic_configs: Configs,
     /// By node id. The empty name holds the cluster-wide defaults.
     pub(crate) broker_configs: Configs,
@@ -35,7 +34,7 @@ pub(crate) struct ClusterMetadata {
     /// The node whose partitions are tracked.
     pub(crate) node: Option<i32>,
     /// The partitions that have a replica on it, by topic id.
-    pub(crate) hosted: HashMap<Uuid, SortedSet<i32>>,
+    pub(crate) hosted: HashMap<Uuid, BTreeSet<i32>>,
     /// The records of an open metadata transaction, which take effect at its end.
     transaction: Option<Vec<Change>>,
 }

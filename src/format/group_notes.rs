@@ -36,12 +36,12 @@
 //! A reset keeps the notes 196,608 and 196,609. The error id 65,535 has no text. An extra entry with this id marks a job that was
 //! requeued before it had a dead letter, and so outlasts `max_age`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 use std::ops::Range;
 
 use super::commit_identity::{CommitIdentity, LogIdentity};
 use super::varint::{read_varlong, write_varlong};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
 
 const VERSION: u8 = 1;
@@ -391,7 +391,7 @@ impl Moves {
     const QUEUES_MAX: usize = 16;
 
     /// A missing or invalid note is empty.
-    pub(crate) fn read(notes: &SortedMap<u32, Vec<u8>>) -> Self {
+    pub(crate) fn read(notes: &BTreeMap<u32, Vec<u8>>) -> Self {
         let fields = notes.get(&MOVES).and_then(|value| Reader::new(value));
         let text = fields.and_then(|fields| str::from_utf8(fields.0).ok());
         let queues = text
@@ -554,7 +554,7 @@ pub(crate) fn parse_page(value: &[u8]) -> Option<Vec<Job>> {
 }
 
 fn indexed(
-    notes: &SortedMap<u32, Vec<u8>>,
+    notes: &BTreeMap<u32, Vec<u8>>,
     numbers: Range<u32>,
 ) -> impl Iterator<Item = (usize, &[u8])> {
     let first = numbers.start;
@@ -563,12 +563,12 @@ fn indexed(
 }
 
 /// The pages of jobs, each with its index.
-pub(crate) fn pages(notes: &SortedMap<u32, Vec<u8>>) -> impl Iterator<Item = (usize, &[u8])> {
+pub(crate) fn pages(notes: &BTreeMap<u32, Vec<u8>>) -> impl Iterator<Item = (usize, &[u8])> {
     indexed(notes, FIRST_PAGE..FIRST_ERROR_PAGE)
 }
 
 /// The pages of errors, each with the index of its page of jobs.
-pub(crate) fn error_pages(notes: &SortedMap<u32, Vec<u8>>) -> impl Iterator<Item = (usize, &[u8])> {
+pub(crate) fn error_pages(notes: &BTreeMap<u32, Vec<u8>>) -> impl Iterator<Item = (usize, &[u8])> {
     indexed(notes, FIRST_ERROR_PAGE..FIRST_ERROR)
 }
 
@@ -600,9 +600,7 @@ pub(crate) fn write_error(text: &str) -> Vec<u8> {
 }
 
 /// The texts of the errors. An unreadable one is empty.
-pub(crate) fn read_errors(
-    notes: &SortedMap<u32, Vec<u8>>,
-) -> impl Iterator<Item = (ErrorId, &str)> {
+pub(crate) fn read_errors(notes: &BTreeMap<u32, Vec<u8>>) -> impl Iterator<Item = (ErrorId, &str)> {
     indexed(notes, FIRST_ERROR..MARKS).filter_map(|(index, value)| {
         let id = ErrorId::new(index.try_into().ok()?)?;
         let text = Reader::new(value).and_then(|rest| str::from_utf8(rest.0).ok());
@@ -614,7 +612,7 @@ pub(crate) fn read_errors(
 /// and belong to the `committed` offset; the jobs are void then.
 pub(crate) fn read_jobs(
     committed: Offset,
-    notes: &SortedMap<u32, Vec<u8>>,
+    notes: &BTreeMap<u32, Vec<u8>>,
     mut each: impl FnMut(usize, Job),
 ) -> Option<Head> {
     let head = Head::parse(notes.get(&HEAD)?)?;
@@ -637,12 +635,12 @@ pub(crate) fn read_jobs(
 /// The first job from `start` on that lacks its dead letter, or was requeued in that state.
 pub(crate) fn first_set_aside(
     committed: Offset,
-    notes: &SortedMap<u32, Vec<u8>>,
+    notes: &BTreeMap<u32, Vec<u8>>,
     start: Offset,
 ) -> Option<Offset> {
     let entries = error_pages(notes).filter_map(|(_, value)| parse_error_page(value));
     let marks = entries.flatten().filter(|(_, id)| *id == REQUEUED);
-    let requeued: SortedSet<_> = marks.map(|(offset, _)| offset).collect();
+    let requeued: BTreeSet<_> = marks.map(|(offset, _)| offset).collect();
     let mut first = Offset::MAX;
     read_jobs(committed, notes, |_, job| {
         if job.offset >= start && (job.phase == Phase::Failed || requeued.contains(&job.offset)) {

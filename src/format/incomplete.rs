@@ -1,10 +1,10 @@
 //! `klog.incomplete` in a log directory: what an unfinished copy into it may have left out, and the logs that a store has lost.
 //! Kafka ignores the file.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use super::checksum_line;
-use crate::sorted::SortedMap;
 
 /// The name of the file.
 pub(crate) const FILE: &str = "klog.incomplete";
@@ -19,7 +19,7 @@ const LOST: u32 = u32::MAX;
 
 /// The names of the unfinished entries of the directory, each with a hash of the path that it is copied from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Incomplete(SortedMap<String, u32>);
+pub(crate) struct Incomplete(BTreeMap<String, u32>);
 
 impl Incomplete {
     pub(crate) fn is_empty(&self) -> bool {
@@ -79,12 +79,7 @@ impl Incomplete {
         let body = String::from_utf8_lossy(checksum_line::verify(content).unwrap_or_default());
         let entries = body
             .strip_prefix(HEAD)
-            .and_then(|lines| {
-                lines
-                    .lines()
-                    .map(entry)
-                    .collect::<Option<SortedMap<_, _>>>()
-            })
+            .and_then(|lines| lines.lines().map(entry).collect::<Option<BTreeMap<_, _>>>())
             .filter(|entries| !entries.is_empty());
         Self(entries.unwrap_or_else(|| [(UNKNOWN.to_owned(), 0)].into()))
     }

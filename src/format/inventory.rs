@@ -1,10 +1,10 @@
 //! `klog.inventory`: the list of a backup's contents. It is written last, so a backup that has one is complete.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use super::checksum_line;
 use crate::error::{Error, ErrorKind, Result};
-use crate::sorted::SortedMap;
 
 /// The name of the file.
 pub(crate) const FILE: &str = "klog.inventory";
@@ -25,7 +25,7 @@ pub(crate) enum Item {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Inventory {
     /// By relative path, with `/` as the separator.
-    pub(crate) items: SortedMap<String, Item>,
+    pub(crate) items: BTreeMap<String, Item>,
     pub(crate) damage: Vec<Damage>,
 }
 

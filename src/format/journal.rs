@@ -16,6 +16,7 @@
 //!
 //! A replay writes the parts of consecutive entries, from the header's sequence number on, to their positions.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::batch::BatchHeader;
@@ -23,7 +24,6 @@ use super::bytes::put;
 use super::crc::{crc32c, crc32c_append};
 use super::names::{DirKind, classify_dir};
 use crate::error::{Error, ErrorKind, Result};
-use crate::sorted::SortedMap;
 use crate::types::{Offset, TopicPartition};
 
 /// The name of the file.
@@ -68,7 +68,7 @@ pub(crate) struct Content<'a> {
     /// The entries below this sequence number are durable in the logs.
     pub(crate) first: u64,
     /// All intact entries, including obsolete ones.
-    pub(crate) entries: SortedMap<u64, Vec<Part<'a>>>,
+    pub(crate) entries: BTreeMap<u64, Vec<Part<'a>>>,
     /// Whether an entry that is not obsolete is invalid.
     pub(crate) has_invalid: bool,
 }

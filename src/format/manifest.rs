@@ -3,11 +3,11 @@
 //! The name is that of a deleted index which no segment can have. Kafka and earlier releases therefore remove the file when they
 //! load the log. That matters: they would not update it when they delete a segment.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 use std::ops::Range;
 
 use super::checksum_line;
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
 
 /// The name of the file.
@@ -45,7 +45,7 @@ pub(crate) struct Manifest {
     /// The log start offset was at least this. It is 0 unless the first segment holds deleted records.
     pub(crate) log_start: Offset,
     /// The size of each segment, by base offset. It is 0 for a segment that may still grow.
-    pub(crate) segments: SortedMap<Offset, u64>,
+    pub(crate) segments: BTreeMap<Offset, u64>,
     pub(crate) lost: Vec<LostSegment>,
 }
 
@@ -60,7 +60,7 @@ impl Manifest {
     /// Makes a loss of each listed segment that is not `present`, or that is `shortened`. A stored loss stays even if its file returns,
     /// because groups and compaction may have passed it since. If it is lost again, it gets a second entry, because a copy may have it by
     /// then.
-    pub(crate) fn reconcile(&mut self, present: &SortedSet<Offset>, shortened: &SortedSet<Offset>) {
+    pub(crate) fn reconcile(&mut self, present: &BTreeSet<Offset>, shortened: &BTreeSet<Offset>) {
         let is_whole = |base: &Offset| present.contains(base) && !shortened.contains(base);
         let listed: Vec<Offset> = self.segments.keys().copied().collect();
         for (index, &start) in listed.iter().enumerate() {

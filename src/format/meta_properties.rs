@@ -3,7 +3,7 @@
 
 use super::uuid::Uuid;
 use crate::config::parse_properties;
-use crate::sorted::SortedMap;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use crate::error::{Error, ErrorKind, Result};
@@ -24,7 +24,7 @@ pub struct MetaProperties {
 
 /// All properties as they stand, sorted by key.
 pub fn properties(content: &[u8]) -> Result<Vec<(String, String)>> {
-    let mut all = SortedMap::new();
+    let mut all = BTreeMap::new();
     for property in parse_properties(content).map_err(|e| corrupt(e.message()))? {
         all.insert(property.key, property.value);
     }

@@ -21,7 +21,6 @@ use crate::io::{
 };
 use crate::log::{Finding, FindingKind, Log};
 use crate::segment::{BatchScan, Segment};
-use crate::sorted::OrderBy;
 use crate::types::{TimestampMs, TopicPartition};
 
 /// What to dump.
@@ -123,7 +122,7 @@ fn entries_in_order(look: &Look, only: Option<&TopicPartition>) -> Vec<Entry> {
             .map(|f| (f.partition.clone(), Entry::Failed(f.partition.clone()))),
     );
     entries.retain(|(partition, _)| only.is_none_or(|only| only == partition));
-    entries.order_by(|a, b| a.0.cmp(&b.0));
+    entries.sort_by(|a, b| a.0.cmp(&b.0));
     entries.into_iter().map(|(_, entry)| entry).collect()
 }
 
@@ -165,7 +164,7 @@ fn head(fs: &dyn FileSystem, dir: &Path) -> Result<String> {
         .into_iter()
         .filter(|e| e.kind == EntryKind::Dir)
         .collect();
-    dirs.order_by(|a, b| a.name.cmp(&b.name));
+    dirs.sort_by(|a, b| a.name.cmp(&b.name));
     for entry in dirs {
         let kind = match classify_dir(&entry.name) {
             DirKind::Log(_) => continue,
@@ -300,7 +299,7 @@ fn write_files(text: &mut String, fs: &dyn FileSystem, dir: &Path) -> Result<()>
         listed => listed?,
     };
     let mut names: Vec<_> = entries.into_iter().map(|entry| entry.name).collect();
-    names.order();
+    names.sort();
     for name in names
         .iter()
         .map(|name| name.display().to_string())

@@ -7,6 +7,7 @@
 //!
 //! An interrupted upload or download can lack markers too. A log counts as marked if [`Comparison::is_cut_off`] shows that.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
@@ -26,7 +27,6 @@ use crate::format::{
 };
 use crate::io::{EntryKind, FileSystem, OpenMode, exists, read_parsed};
 use crate::segment::{BatchReader, Consumer};
-use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::types::{Offset, TopicPartition, to_usize};
 
 /// Enough for about four million files.
@@ -83,7 +83,7 @@ fn is_log(name: &str) -> bool {
 }
 
 /// The names of the partition directories in `dir` that an inventory can list.
-pub(crate) fn log_names(fs: &dyn FileSystem, dir: &Path) -> Result<SortedSet<String>> {
+pub(crate) fn log_names(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeSet<String>> {
     let entries = fs.list(dir)?.into_iter();
     let dirs = entries.filter(|entry| entry.kind == EntryKind::Dir);
     let names = dirs.filter_map(|entry| entry.name.into_string().ok());
@@ -91,7 +91,7 @@ pub(crate) fn log_names(fs: &dyn FileSystem, dir: &Path) -> Result<SortedSet<Str
 }
 
 /// The names of the files in the partition directory `dir` that loading the log may use.
-pub(crate) fn file_names(fs: &dyn FileSystem, dir: &Path) -> Result<SortedSet<String>> {
+pub(crate) fn file_names(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeSet<String>> {
     const NAMES: [&str; 6] = [
         QUORUM_STATE,
         epoch_checkpoint::FILE,
@@ -152,7 +152,7 @@ pub(crate) fn compare(
         if is_live()? {
             return Ok(None);
         }
-        let mut logs = SortedMap::new();
+        let mut logs = BTreeMap::new();
         for name in log_names(fs, dir)? {
             // The readers of a log report that it is inaccessible.
             let is_marked = has_marker(fs, &dir.join(&name)).unwrap_or(false);
@@ -184,7 +184,7 @@ struct Comparison<'a> {
 
 impl Comparison<'_> {
     /// `logs` says for each partition directory whether it has its marker.
-    fn run(&mut self, logs: &SortedMap<String, bool>, only: &[TopicPartition]) -> Result<()> {
+    fn run(&mut self, logs: &BTreeMap<String, bool>, only: &[TopicPartition]) -> Result<()> {
         let inventory = match read(self.fs, self.dir)? {
             None => return Ok(()),
             Some(Ok(inventory)) => inventory,
@@ -198,8 +198,8 @@ impl Comparison<'_> {
                 return Ok(());
             }
         };
-        let listed: SortedSet<&str> = inventory.folders().filter(|name| is_log(name)).collect();
-        let named: SortedSet<_> = only.iter().map(ToString::to_string).collect();
+        let listed: BTreeSet<&str> = inventory.folders().filter(|name| is_log(name)).collect();
+        let named: BTreeSet<_> = only.iter().map(ToString::to_string).collect();
         let (mut has_marked, mut has_unmarked) = (false, false);
         for (name, is_marked) in logs {
             if !listed.contains(&name.as_str()) {
@@ -264,7 +264,7 @@ impl Comparison<'_> {
             }
             segments.extend(segment_base(name).map(|base| (base, name)));
         }
-        segments.order();
+        segments.sort();
         let mut listed_end = None;
         for name in &unlisted {
             let path = format!("{log}/{name}");

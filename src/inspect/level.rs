@@ -8,7 +8,6 @@ use crate::format::meta_properties;
 use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
 use crate::io::{DirEntry, EntryKind, FileSystem};
 use crate::manager::check_restored;
-use crate::sorted::OrderBy;
 
 /// Fails with the right path if `dir` is a partition directory or the parent of log directories. Also fails for an unfinished
 /// restore.
@@ -49,7 +48,7 @@ pub fn check_level(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     if found.is_empty() {
         return Ok(());
     }
-    found.order();
+    found.sort();
     Err(Error::invalid_argument(format!(
         "{} is the parent of a log directory; pass {} instead",
         dir.display(),

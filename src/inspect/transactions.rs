@@ -7,7 +7,6 @@ use crate::error::Result;
 use crate::format::schema::Bytes;
 use crate::format::schema::transaction::TRANSACTION_LOG_VALUE;
 use crate::log::{CursorOptions, Log};
-use crate::sorted::OrderBy;
 use crate::types::{Offset, ProducerId, TimestampMs};
 
 /// Producers or records that are examined at a time.
@@ -58,7 +57,7 @@ pub fn open_transactions(log: &Log) -> Vec<OpenTransaction> {
             })
         }));
     }
-    open.order();
+    open.sort();
     open
 }
 

@@ -3,6 +3,7 @@
 //! The kernel queues a notice before the changing call returns. An empty queue therefore proves as much as a `stat` of every
 //! file. The process has one queue and no thread for it: one of the sleeping readers waits on it, and wakes the others.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +14,6 @@ use super::fork::{PerProcess, forks};
 use super::platform::{Notice, Notifier};
 use super::{Bell, Deadline, FileIdentity, FileSystem, Heard, RealFs};
 use crate::io::sync::{Mutex, MutexGuard};
-use crate::sorted::{SortedMap, SortedSet};
 
 /// How long the absence of notices is trusted. There is none when a higher directory is renamed, for example.
 pub(crate) const PERIOD: Duration = Duration::from_secs(5);
@@ -63,9 +63,9 @@ struct Hub {
 
 #[derive(Debug, Default)]
 struct State {
-    dirs: SortedMap<u64, Watched>,
+    dirs: BTreeMap<u64, Watched>,
     /// The kernel's number of a watch, and the id of a directory that uses it.
-    users: SortedSet<(i32, u64)>,
+    users: BTreeSet<(i32, u64)>,
     expires: Option<Deadline>,
     /// Whether a thread waits on the queue.
     has_leader: bool,
@@ -80,7 +80,7 @@ struct Watched {
     numbers: [Option<i32>; 3],
     versions: [u64; 3],
     /// The entries that have changed since [`DirWatch::take_names`]; `None` for all.
-    names: Option<SortedSet<OsString>>,
+    names: Option<BTreeSet<OsString>>,
     /// Rung at the next change.
     bells: Vec<Weak<Bell>>,
     unwanted_writes: u32,
@@ -261,10 +261,10 @@ impl DirWatch {
     }
 
     /// The entries that were created, removed or renamed since the last call; `None` if any may have been.
-    pub(crate) fn take_names(&self) -> Option<SortedSet<OsString>> {
+    pub(crate) fn take_names(&self) -> Option<BTreeSet<OsString>> {
         self.with_state(AsOf::Now, |state| {
             let dir = state.dirs.get_mut(&self.id)?;
-            dir.numbers[DIR].and(dir.names.replace(SortedSet::new()))
+            dir.numbers[DIR].and(dir.names.replace(BTreeSet::new()))
         })
     }
 

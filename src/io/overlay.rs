@@ -5,6 +5,7 @@
 //! unseen, so that one look is consistent with itself, until somebody asks for it ([`File::take_in_growth`]). Names that the
 //! base loses meanwhile are simply gone.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,6 @@ use super::{
 };
 use crate::error::{Error, Result};
 use crate::io::sync::{Mutex, RwLock};
-use crate::sorted::SortedMap;
 use crate::types::{TimestampMs, to_usize};
 
 /// Changed bytes are kept in pages of this size.
@@ -27,7 +27,7 @@ const PAGE_BYTES: u64 = 4096;
 pub struct OverlayFs {
     base: Arc<dyn FileSystem>,
     clock: Arc<dyn Clock>,
-    names: Mutex<SortedMap<PathBuf, Node>>,
+    names: Mutex<BTreeMap<PathBuf, Node>>,
     shows_locks: bool,
 }
 
@@ -55,7 +55,7 @@ impl OverlayFs {
         Self {
             base,
             clock,
-            names: Mutex::new(SortedMap::new()),
+            names: Mutex::new(BTreeMap::new()),
             shows_locks: false,
         }
     }
@@ -111,7 +111,7 @@ impl OverlayFs {
     }
 
     /// Whether a directory above `path` was removed or moved away here, so that the base has no say below it.
-    fn is_cut_off(names: &SortedMap<PathBuf, Node>, path: &Path) -> bool {
+    fn is_cut_off(names: &BTreeMap<PathBuf, Node>, path: &Path) -> bool {
         path.ancestors()
             .skip(1)
             .any(|above| matches!(names.get(above), Some(Node::Gone)))
@@ -120,7 +120,7 @@ impl OverlayFs {
     /// The file of this name as the overlay sees it, taken in from the base if need be.
     fn adopt(
         &self,
-        names: &mut SortedMap<PathBuf, Node>,
+        names: &mut BTreeMap<PathBuf, Node>,
         action: &str,
         path: &Path,
     ) -> Result<Arc<OverlayFile>> {
@@ -151,7 +151,7 @@ impl OverlayFs {
 
     fn add_over(
         &self,
-        names: &mut SortedMap<PathBuf, Node>,
+        names: &mut BTreeMap<PathBuf, Node>,
         path: &Path,
         base: Arc<dyn File>,
         modified: TimestampMs,

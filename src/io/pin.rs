@@ -4,6 +4,7 @@
 //! place: the pinned one loses its name, not its bytes. Pins count for the whole process, by which file it is, so that a
 //! manager that was opened later knows of those of an earlier one. Other processes do not (hard-cases.md HC42 (b)).
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{Deref, Range};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
@@ -12,7 +13,6 @@ use super::fork::{PerProcess, forks};
 use super::{File, FileIdentity};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::Mutex;
-use crate::sorted::SortedMap;
 use crate::types::to_usize;
 
 /// How pinned bytes become memory.
@@ -139,9 +139,9 @@ pub(super) fn cut_by_another(end: u64) -> Error {
 }
 
 /// Where the pinned stretches of a file end, with how many end there.
-type Ends = SortedMap<u64, usize>;
+type Ends = BTreeMap<u64, usize>;
 
-static PINS: PerProcess<Mutex<SortedMap<(u64, u64), Ends>>> = PerProcess::new();
+static PINS: PerProcess<Mutex<BTreeMap<(u64, u64), Ends>>> = PerProcess::new();
 
 fn key(identity: FileIdentity) -> (u64, u64) {
     (identity.device, identity.inode)

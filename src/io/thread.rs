@@ -7,7 +7,6 @@ use std::thread::{Builder, JoinHandle, ScopedJoinHandle};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::Mutex;
-use crate::sorted::OrderBy;
 
 const STACK_BYTES: usize = 512 * 1024;
 
@@ -156,7 +155,7 @@ pub(crate) fn map_in_parallel<T: Sync, R: Send>(
         results.lock().push((index, result));
     });
     let mut results = results.into_inner();
-    results.order_by_key(|(index, _)| *index);
+    results.sort_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()
 }
 

@@ -1,5 +1,6 @@
 //! Builds runs, from the records of a log or from other runs. It does not lock or change the state of an index.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -15,7 +16,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::key_index::{Footer, Gap, Locator, Proof, offset_of, stem_of};
 use crate::io::sync::Mutex;
 use crate::log_table::SpareCursors;
-use crate::sorted::SortedSet;
 use crate::types::{Offset, to_usize};
 
 /// The memory in which entries are sorted.
@@ -32,7 +32,7 @@ pub(super) struct Builder<'a> {
     /// Whether a run may be kept in memory if its file cannot be written.
     pub(super) may_use_memory: bool,
     /// Where scans have found gaps. The next run takes these.
-    pub(super) found_gaps: &'a Mutex<SortedSet<Vec<u8>>>,
+    pub(super) found_gaps: &'a Mutex<BTreeSet<Vec<u8>>>,
     /// Runs between the steps of the work, and can end it.
     pub(super) between: &'a dyn Fn() -> Result<()>,
 }

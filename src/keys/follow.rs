@@ -1,5 +1,6 @@
 //! Turns the records of a log into entries. It resolves transactions itself, so that an open one hides no other record.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::error::Result;
@@ -9,7 +10,6 @@ use crate::format::key_index::{Locator, Stored, offset_of, put_offset, put_stem,
 use crate::format::partitioner::partition_for_key;
 use crate::format::record::Record;
 use crate::log::{Cursor, Log};
-use crate::sorted::SortedMap;
 use crate::types::{Offset, ProducerId};
 
 const RECORDS_AT_ONCE: usize = 256;
@@ -49,7 +49,7 @@ pub(super) struct Follower {
     /// Whether it has read a key that the partitioner puts into another lane.
     pub(super) has_foreign_keys: bool,
     /// The entries of each open transaction.
-    open: SortedMap<ProducerId, Vec<(Vec<u8>, Locator)>>,
+    open: BTreeMap<ProducerId, Vec<(Vec<u8>, Locator)>>,
     /// The offset after the batch of the last record.
     batch_end: Option<Offset>,
     entries: usize,
@@ -61,7 +61,7 @@ impl Follower {
             position,
             boundary: None,
             has_foreign_keys: false,
-            open: SortedMap::new(),
+            open: BTreeMap::new(),
             batch_end: None,
             entries: 0,
         }

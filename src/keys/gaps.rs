@@ -12,6 +12,7 @@
 //! - If a key may be in several partitions, scans use no gaps: a tombstone in one partition can hide a value in another.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
@@ -20,7 +21,6 @@ use super::range::{Span, after_stem, stem_of_bound};
 use super::run::Run;
 use super::{Direction, Outcome};
 use crate::format::key_index::{Gap, stem_of};
-use crate::sorted::{OrderBy, SortedMap};
 
 /// Fewer entries are as cheap to read as to skip.
 pub(super) const GAP_ENTRIES_MIN: u64 = 32;
@@ -30,7 +30,7 @@ const STORED_GAP_BYTES_MAX: usize = 32 << 10;
 
 /// Gaps that do not overlap, by their start. Each covers either all entries of a key or none.
 #[derive(Clone, Default)]
-pub(super) struct Gaps(SortedMap<Vec<u8>, Gap>);
+pub(super) struct Gaps(BTreeMap<Vec<u8>, Gap>);
 
 impl Gaps {
     pub(super) fn of<'a>(gaps: impl IntoIterator<Item = &'a Gap>) -> Self {
@@ -89,20 +89,20 @@ impl Gaps {
 
 /// Those of the `gaps` that a run stores, in order.
 pub(super) fn largest(mut gaps: Vec<Gap>) -> Vec<Gap> {
-    gaps.order_by_key(|gap| Reverse(gap.entries));
+    gaps.sort_by_key(|gap| Reverse(gap.entries));
     let mut bytes_left = STORED_GAP_BYTES_MAX;
     gaps.retain(|gap| {
         let left = bytes_left.checked_sub(gap.from.len() + gap.below.len());
         left.inspect(|left| bytes_left = *left).is_some()
     });
     gaps.truncate(STORED_GAPS_MAX);
-    gaps.order_by(|a, b| a.from.cmp(&b.from));
+    gaps.sort_by(|a, b| a.from.cmp(&b.from));
     gaps
 }
 
 /// The index of the first of the `runs` with a gap whose bound names a key that none of them has an entry for.
 pub(super) fn first_with_removed_key(runs: &[Arc<Run>]) -> Outcome<Option<usize>> {
-    let mut first_runs = SortedMap::new();
+    let mut first_runs = BTreeMap::new();
     let mut entries = Merged::new(Direction::Forward);
     for (index, run) in runs.iter().enumerate() {
         let gaps = run.footer.gaps.iter();

@@ -41,6 +41,7 @@ mod upkeep;
 mod walk;
 mod write;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -49,7 +50,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::key_index::{RunId, key_of};
 use crate::log::Log;
 use crate::log_table::{KeyLookup, KeyState, LatestRecord, SpareCursors};
-use crate::sorted::SortedSet;
 use crate::types::Offset;
 
 pub(crate) use direction::Direction;
@@ -175,7 +175,7 @@ impl KeyIndex {
     /// Repeats `attempt` until it has a result, and has the unusable runs rebuilt in between.
     fn retrying<T>(&self, mut attempt: impl FnMut() -> Outcome<T>) -> Result<T> {
         let mut attempts = 0;
-        let mut failed_partitions = SortedSet::new();
+        let mut failed_partitions = BTreeSet::new();
         while attempts < ATTEMPTS_MAX {
             match attempt() {
                 Ok(result) => return Ok(result),

@@ -3,6 +3,7 @@
 //! A lookup reads the tail under the lock of the state. It builds runs there only if the upkeep has not: at first, in a read-only
 //! log, or when that lags. It reads runs and records without the lock.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 
@@ -17,7 +18,6 @@ use crate::format::key_index::{Gap, RunId};
 use crate::io::sync::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use crate::log::Version;
 use crate::log_table::SpareCursors;
-use crate::sorted::SortedSet;
 use crate::types::Offset;
 
 /// A lookup builds runs itself at so many times the backlog at which the upkeep does.
@@ -31,11 +31,11 @@ pub(super) struct Partition {
     /// `None` until it is first needed, and after a run was rejected.
     pub(super) state: RwLock<Option<Box<State>>>,
     /// The runs that have proved unusable. Their files may be out of reach for a removal.
-    rejected: Mutex<SortedSet<RunId>>,
+    rejected: Mutex<BTreeSet<RunId>>,
     /// Held while stale runs are rebuilt, and taken before the state.
     pub(super) rebuilding: Mutex<()>,
     /// The starts of the gaps that scans have found since the last run was built. A leaf lock.
-    found_gaps: Mutex<SortedSet<Vec<u8>>>,
+    found_gaps: Mutex<BTreeSet<Vec<u8>>>,
     is_looked_up: AtomicBool,
     /// After a failure the upkeep leaves it alone until this time on the monotonic clock.
     pub(super) rests_until_ms: AtomicI64,

@@ -1,6 +1,6 @@
 //! The index of one log at one moment: its runs, and a tail in memory for the records after them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::build::end_of;
@@ -13,7 +13,6 @@ use crate::error::Result;
 use crate::format::key_index::{Gap, Locator, RunId, offset_of, stem_of};
 use crate::log::{Log, Version};
 use crate::log_table::SpareCursors;
-use crate::sorted::SortedSet;
 use crate::types::Offset;
 
 /// In a backlog, an offset counts as so many bytes. That is about what its entry takes in the tail.
@@ -43,7 +42,7 @@ pub(super) struct State {
 
 impl State {
     /// Opens the files that match the log, as far as they follow each other, and removes the others.
-    pub(super) fn load(lane: &Lane, version: Version, rejected: &SortedSet<RunId>) -> Result<Self> {
+    pub(super) fn load(lane: &Lane, version: Version, rejected: &BTreeSet<RunId>) -> Result<Self> {
         let log = &lane.log;
         let ids = log.key_files().list();
         let mut valid = Vec::new();

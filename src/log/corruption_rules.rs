@@ -9,6 +9,7 @@
 //! A command of the `klog` tool may work on selected logs only, although it loads the others too. Those other logs are *spared*: the
 //! command must not repair them as a side effect.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,7 +17,6 @@ use crate::config::{BrokerConfig, OnCorruption, Purpose};
 use crate::format::names::{DirKind, classify_dir};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::OverlayFs;
-use crate::sorted::SortedSet;
 use crate::types::TopicPartition;
 
 /// How the logs of a manager treat corruption when they load.
@@ -131,7 +131,7 @@ pub(crate) enum Custody {
     Quarantine,
     /// A command that works only on the listed logs. They and `__consumer_offsets` are loaded as with `Quarantine`. Any other log is
     /// spared: it is loaded only if it is not corrupt.
-    Only(Arc<SortedSet<TopicPartition>>),
+    Only(Arc<BTreeSet<TopicPartition>>),
     /// `klog repair`, which has already saved the bytes and has chosen truncation.
     Repair,
     /// A dry run. The bytes stay on disk, because loading changes only this in-memory overlay of the file system.

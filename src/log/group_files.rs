@@ -5,6 +5,7 @@
 //! in turn, so that a torn write leaves the previous commit (`src/format/group_file.rs`). The consumer may be writing a slot while the
 //! file is read here.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::error::{Error, Result};
@@ -12,13 +13,12 @@ use crate::format::group_file::{self, Content, FILE_BYTES, NAME_BYTES_MAX, Slot}
 use crate::io::{
     DirEntry, EntryKind, File, FileSystem, OpenMode, remove_file_if_exists, replace_file,
 };
-use crate::sorted::SortedMap;
 
 /// The maximum number of times that a file is read again because a slot may have been half written.
 const REREADS_MAX: usize = 100;
 
 /// The latest commit of each group that has a file, by group name. `None` if the file holds no commit.
-pub(crate) type Commits = SortedMap<String, Option<Slot>>;
+pub(crate) type Commits = BTreeMap<String, Option<Slot>>;
 
 /// Returns the path of a group's file, or `None` if the group's name is too long for a file name.
 pub(crate) fn path(dir: &Path, group: &str) -> Option<PathBuf> {

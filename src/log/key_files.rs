@@ -14,7 +14,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::key_index::{DIR, RunId};
 use crate::io::sync::Mutex;
 use crate::io::{DirEntry, EntryKind, File, FileSystem, OpenMode, remove_file_if_exists};
-use crate::sorted::OrderBy;
 use crate::types::TimestampMs;
 
 /// How long no file is written after a lack of space or a failure. Without this pause, the index would be rebuilt again and again.
@@ -93,7 +92,7 @@ impl KeyFiles {
             .iter()
             .filter_map(|entry| RunId::of_file(&entry.name))
             .collect();
-        ids.order();
+        ids.sort();
         ids
     }
 

@@ -7,6 +7,7 @@
 //! A segment that is newer than the manifest is not listed. Its loss can still show: its offset index is left without a `.log`
 //! ([`Evidence::LeftoverIndexes`]).
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::load::list_segment_files;
@@ -16,7 +17,6 @@ use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::{
     FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, read_parsed, remove_file_if_exists, replace_file,
 };
-use crate::sorted::SortedSet;
 use crate::types::Offset;
 
 /// Reads the manifest. A missing or invalid file is treated as an empty manifest.
@@ -87,7 +87,7 @@ pub(super) fn reconciled(
     let is_segment = |file: &&SegmentFile| {
         file.kind == SegmentFileKind::Log && matches!(file.state, FileState::Live | FileState::Swap)
     };
-    let mut present: SortedSet<_> = files
+    let mut present: BTreeSet<_> = files
         .iter()
         .filter(is_segment)
         .map(|file| file.offset)
@@ -117,7 +117,7 @@ pub(super) fn reconciled(
     }
     // Check the file of each listed segment. An empty one counts as lost. One that `files` lacks may exist all the same, if it was renamed
     // during the listing. The last segment is not checked, because recovery may have truncated it. The recovery point covers that one.
-    let mut shortened = SortedSet::new();
+    let mut shortened = BTreeSet::new();
     for (&base, &listed_bytes) in &manifest.segments {
         if Some(base) == last {
             continue;

@@ -7,6 +7,7 @@
 //! after a crash syncs the snapshot that it reads only if it is not empty. An empty one is *inherited*: used as the previous process has
 //! left it, possibly unsynced.
 
+use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,7 +24,6 @@ use crate::format::snapshot;
 use crate::format::txn_index::AbortedTxn;
 use crate::io::{EntryKind, File, FileSystem, OpenMode, open_bounded, remove_file_if_exists};
 use crate::segment::{BatchScan, Consumer, Corruption, Segment, Step, sync_if_exists};
-use crate::sorted::SortedSet;
 use crate::state::epochs::EpochCache;
 use crate::state::producers::Producers;
 use crate::types::{Offset, TimestampMs};
@@ -51,7 +51,7 @@ pub(super) struct ProducerLog {
     /// Normally the offset of the newest snapshot. No new snapshot is needed until `map_end` is beyond it.
     last_snapshot: Offset,
     /// The offsets of the snapshot files.
-    snapshots: SortedSet<Offset>,
+    snapshots: BTreeSet<Offset>,
     /// `producer.id.expiration.ms`.
     expiration_ms: i64,
     /// A snapshot that was written and not synced.
@@ -108,7 +108,7 @@ impl ProducerLog {
         fs: &Arc<dyn FileSystem>,
         dir: &Arc<Path>,
         expiration_ms: i64,
-        known: Option<SortedSet<Offset>>,
+        known: Option<BTreeSet<Offset>>,
     ) -> Result<Self> {
         let mut opened = Self {
             fs: Arc::clone(fs),
@@ -116,7 +116,7 @@ impl ProducerLog {
             producers: Producers::default(),
             map_end: Offset::ZERO,
             last_snapshot: Offset::ZERO,
-            snapshots: SortedSet::new(),
+            snapshots: BTreeSet::new(),
             expiration_ms,
             unsynced: None,
             unsynced_offset: Offset::NONE,
@@ -131,11 +131,11 @@ impl ProducerLog {
     }
 
     /// The offsets of the existing snapshots.
-    pub(super) fn into_snapshots(self) -> SortedSet<Offset> {
+    pub(super) fn into_snapshots(self) -> BTreeSet<Offset> {
         self.snapshots
     }
 
-    fn list_snapshots(&self) -> Result<SortedSet<Offset>> {
+    fn list_snapshots(&self) -> Result<BTreeSet<Offset>> {
         let entries = self.fs.list(&self.dir)?;
         let files = entries
             .iter()
@@ -706,7 +706,7 @@ impl ProducerLog {
 
     /// Forgets the snapshots above `offset` without deleting their files, so that a rebuild neither uses nor deletes them. Returns their
     /// offsets. The caller deletes them later.
-    pub(super) fn set_aside_above(&mut self, offset: Offset) -> SortedSet<Offset> {
+    pub(super) fn set_aside_above(&mut self, offset: Offset) -> BTreeSet<Offset> {
         self.snapshots.split_off(&offset.saturating_next())
     }
 }

@@ -20,6 +20,8 @@
 //!
 //! A corrupt journal may hide the writes of any log, so the whole directory gets the verdict (`verdict.rs`).
 
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -39,14 +41,13 @@ use crate::io::{
     read_parsed, replace_file,
 };
 use crate::segment::{BatchReader, Consumer, path_of};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
 
 /// The plan for replaying the journal of one log directory. Creating it changes no file.
 #[derive(Default)]
 pub(crate) struct Redo {
     /// The accepted parts, by the path of their segment file.
-    files: SortedMap<PathBuf, SegmentWrites>,
+    files: BTreeMap<PathBuf, SegmentWrites>,
     /// The findings about completed and ignored entries.
     findings: Vec<Finding>,
     /// What is wrong with the journal, if that proves a loss.
@@ -79,16 +80,16 @@ enum Presence {
 /// The state of one partition directory that the journal refers to.
 struct LogState {
     identity: LogIdentity,
-    segments: SortedSet<Offset>,
+    segments: BTreeSet<Offset>,
     /// The segments whose `.log` is renamed to `.deleted`.
-    retired: SortedSet<Offset>,
-    snapshots: SortedSet<Offset>,
+    retired: BTreeSet<Offset>,
+    snapshots: BTreeSet<Offset>,
     /// The first offset that the journal has for this log.
     first: Offset,
     /// The base offset of the segment, and the end position in it, of the last accepted part.
     accepted: (Offset, u64),
     /// The byte ranges of intact batches, by base offset, for the segments that had to be scanned.
-    intact: SortedMap<Offset, Vec<Range<u64>>>,
+    intact: BTreeMap<Offset, Vec<Range<u64>>>,
     /// Whether the log lacks a part of a skipped entry. No later missing part may then be written to it.
     is_blocked: bool,
 }
@@ -124,18 +125,17 @@ impl Redo {
         // An owner removes its journal before it writes the clean-shutdown marker, so a marker comes from another program.
         let mut had_other_owner = exists(fs, &dir.join(marker::FILE))?;
         // The state of each log, by the name of its directory. `None` means that the log was deleted.
-        let mut logs = SortedMap::<&str, Option<LogState>>::new();
+        let mut logs = BTreeMap::<&str, Option<LogState>>::new();
         // First pass: read the state of each log, and look for signs of another owner. `content.first` is the first entry that is not
         // obsolete, and `run` yields the consecutive entries from there on.
         for part in content.run(content.first).flatten() {
-            let read = || LogState::read(fs, &dir.join(part.dir), part.offsets.start);
-            let found = logs.entry(part.dir).or_try_insert_with(read)?;
+            let found = LogState::cached(&mut logs, fs, dir, part)?;
             had_other_owner |= found
                 .as_ref()
                 .is_some_and(|log| log.was_loaded_without(part));
         }
         // For the report: for each log that the replay adds to, its first missing part and the number of missing records.
-        let mut completed = SortedMap::<&str, (&Part<'_>, i64)>::new();
+        let mut completed = BTreeMap::<&str, (&Part<'_>, i64)>::new();
         // Second pass: accept or skip each entry as a whole. A part of a deleted log is ignored, and does not prevent the other parts.
         for parts in content.run(content.first) {
             let mut states = Vec::new();
@@ -228,11 +228,10 @@ impl Redo {
         if exists(fs, &dir.join(marker::FILE))? {
             return Ok(());
         }
-        let mut logs = SortedMap::<&str, Option<LogState>>::new();
+        let mut logs = BTreeMap::<&str, Option<LogState>>::new();
         for part in parts {
             let log_dir = dir.join(part.dir);
-            let read = || LogState::read(fs, &log_dir, part.offsets.start);
-            if let Some(log) = logs.entry(part.dir).or_try_insert_with(read)?
+            if let Some(log) = LogState::cached(&mut logs, fs, dir, part)?
                 && let Some(partition) = part.partition()
                 && log.is_same_log(part)
                 && matches!(
@@ -335,6 +334,21 @@ impl Redo {
 }
 
 impl LogState {
+    /// Returns the state of the log of `part` in the log directory `dir`, and reads it on first use.
+    fn cached<'l, 'p>(
+        logs: &'l mut BTreeMap<&'p str, Option<Self>>,
+        fs: &dyn FileSystem,
+        dir: &Path,
+        part: &Part<'p>,
+    ) -> Result<&'l mut Option<Self>> {
+        Ok(match logs.entry(part.dir) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                new.insert(Self::read(fs, &dir.join(part.dir), part.offsets.start)?)
+            }
+        })
+    }
+
     /// Reads the state of the partition directory `dir`. Returns `None` if the log was deleted.
     fn read(fs: &dyn FileSystem, dir: &Path, first: Offset) -> Result<Option<Self>> {
         let files = match list_segment_files(fs, dir) {
@@ -359,7 +373,7 @@ impl LogState {
             snapshots: offsets(SegmentFileKind::Snapshot, FileState::Live),
             first,
             accepted: (Offset::NONE, 0),
-            intact: SortedMap::new(),
+            intact: BTreeMap::new(),
             is_blocked: false,
         }))
     }

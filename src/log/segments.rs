@@ -3,6 +3,7 @@
 //! A list is immutable. Readers keep using the list that they hold, while a roll or a deletion publishes a new one. Implements
 //! tests/spec/log.md 2.25.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,7 +12,6 @@ use crate::error::Result;
 use crate::io::FileSystem;
 use crate::io::sync::Mutex;
 use crate::segment::{Segment, SegmentOptions, SegmentWriter};
-use crate::sorted::SortedMap;
 use crate::types::{Offset, TimestampMs};
 
 /// Returns the settings that are fixed when a segment is created.
@@ -67,7 +67,7 @@ impl SegmentList {
         if segments.is_sorted_by(|a, b| a.base_offset() < b.base_offset()) {
             return Self::of_sorted(segments.into());
         }
-        let by_base: SortedMap<_, _> = segments
+        let by_base: BTreeMap<_, _> = segments
             .into_iter()
             .map(|segment| (segment.base_offset(), segment))
             .collect();

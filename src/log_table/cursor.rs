@@ -1,13 +1,13 @@
 //! Iteration over the current records of a table.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::index::Entry;
 use super::{Table, TableRecord};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{Cursor, Log, Version};
-use crate::sorted::SortedMap;
 use crate::types::Offset;
 
 /// The most offsets that are read and skipped on the way to the next record. A seek would decode its batch again.
@@ -20,7 +20,7 @@ pub struct TableCursor {
     /// The next one last. The entry of a key that is in several partitions has no offset.
     entries: Vec<Entry>,
     /// The logs by partition, with the truncation counter for which the offsets are valid.
-    logs: SortedMap<i32, (Arc<Log>, u64)>,
+    logs: BTreeMap<i32, (Arc<Log>, u64)>,
     /// With the version of the log that it has read ahead in.
     reader: Option<(Box<Cursor>, Version)>,
 }

@@ -3,6 +3,7 @@
 //! A batch has a single checksum. So the first get verifies all of it, and keeps a checksum for each [`Piece`]. Later gets read and
 //! verify one piece. Anything unexpected is left to a cursor, which reads the whole batch and reports corruption.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use super::TableRecord;
@@ -11,7 +12,6 @@ use crate::format::pieces::{self, Piece};
 use crate::io::sync::RwLock;
 use crate::log::{Log, Version};
 use crate::segment::Segment;
-use crate::sorted::SortedMap;
 use crate::types::Offset;
 
 /// A smaller batch is read whole.
@@ -28,7 +28,7 @@ pub(super) struct LargeBatches {
 #[derive(Default)]
 struct Known {
     /// By partition and last offset.
-    batches: SortedMap<(i32, Offset), Arc<LargeBatch>>,
+    batches: BTreeMap<(i32, Offset), Arc<LargeBatch>>,
     bytes: usize,
 }
 

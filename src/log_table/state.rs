@@ -4,6 +4,7 @@
 //! a move or a reload starts a partition again. Compaction does not: it can only leave entries whose records no longer exist,
 //! which a lookup notices when it reads the record.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::cursors::SpareCursors;
@@ -14,7 +15,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::control;
 use crate::io::sync::Mutex;
 use crate::log::{Cursor, Log, RecordSlice, Version};
-use crate::sorted::{OrderBy, SortedMap};
 use crate::types::{Offset, ProducerId};
 
 const RECORDS_AT_ONCE: usize = 256;
@@ -47,7 +47,7 @@ pub(super) struct Partition {
     pub(super) version: Version,
     /// The next offset to read.
     pub(super) position: Offset,
-    open: SortedMap<ProducerId, Transaction>,
+    open: BTreeMap<ProducerId, Transaction>,
     drift: Drift,
     /// The index has no entry below this offset.
     purged_below: Offset,
@@ -61,7 +61,7 @@ impl Partition {
             log,
             version,
             position: start,
-            open: SortedMap::new(),
+            open: BTreeMap::new(),
             drift: Drift::None,
             purged_below: start,
         }
@@ -265,7 +265,7 @@ impl State {
         if self.listed_at == Some(changes) {
             return Ok(());
         }
-        let logs: SortedMap<_, _> = source
+        let logs: BTreeMap<_, _> = source
             .logs()?
             .into_iter()
             .map(|log| (log.partition().partition, log))
@@ -284,7 +284,7 @@ impl State {
             .filter(|(number, _)| self.partition(*number).is_none());
         let new: Vec<_> = new.map(|(_, log)| Partition::new(log)).collect();
         self.partitions.extend(new);
-        self.partitions.order_by_key(Partition::number);
+        self.partitions.sort_by_key(Partition::number);
         self.listed_at = Some(changes);
         Ok(())
     }

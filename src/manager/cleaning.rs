@@ -3,6 +3,7 @@
 //!
 //! A thread that changes what the cleaner reads waits for the end of the running pass, and delays the next one meanwhile.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -20,7 +21,6 @@ use crate::io::Bell;
 use crate::io::sync::{Condvar, Mutex};
 use crate::io::thread::ThreadId;
 use crate::log::{Event, EventKind};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::TopicPartition;
 
 /// The longest that a waiting thread sleeps before it checks its condition again.
@@ -44,15 +44,15 @@ pub(super) struct Cleaning {
     states: Mutex<States>,
     changed: Condvar,
     /// The threads that have a [`Work`] or a [`Paused`] of each log. Unlike the program's own pause, these end by themselves.
-    users: Mutex<SortedMap<TopicPartition, Vec<ThreadId>>>,
+    users: Mutex<BTreeMap<TopicPartition, Vec<ThreadId>>>,
     /// How often the program has paused each log. `states` counts these pauses too. Locked before `states`.
-    program_pauses: Mutex<SortedMap<TopicPartition, u32>>,
+    program_pauses: Mutex<BTreeMap<TopicPartition, u32>>,
     /// The logs that a move has paused.
-    moving: Mutex<SortedSet<TopicPartition>>,
+    moving: Mutex<BTreeSet<TopicPartition>>,
     /// The work that uses the headroom of each directory with a size limit.
-    rewrites: Mutex<SortedMap<PathBuf, (ThreadId, Arc<Watch>)>>,
+    rewrites: Mutex<BTreeMap<PathBuf, (ThreadId, Arc<Watch>)>>,
     /// The logs on which a pass failed, and why. The cleaner skips them until they are compacted explicitly.
-    uncleanable: Mutex<SortedMap<TopicPartition, Error>>,
+    uncleanable: Mutex<BTreeMap<TopicPartition, Error>>,
     /// `log.cleaner.io.max.bytes.per.second`, for all passes together.
     throttle: ArcSwapOption<Throttle>,
     /// Whether the cleaner should have a turn before its backoff has passed.

@@ -2,6 +2,7 @@
 //!
 //! Each cause is reported once for a topic.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,7 +11,6 @@ use super::obstacles::{self, COMPACTED_SLACK_BYTES, Cause, Obstacle};
 use crate::config::Resolved;
 use crate::io::sync::Mutex;
 use crate::log::{Event, EventKind, Log};
-use crate::sorted::SortedSet;
 use crate::types::{Offset, TimestampMs};
 
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub(super) struct LimitWarnings {
     /// Whether the cleaner has completed a pass, or need not.
     has_cleaned: AtomicBool,
     /// The causes that were reported, with their topic.
-    reported: Mutex<SortedSet<(String, Cause)>>,
+    reported: Mutex<BTreeSet<(String, Cause)>>,
     context: Arc<Context>,
 }
 

@@ -8,6 +8,7 @@
 //! A deletion waits for the sync of the rolled segment. So the appending thread leaves it to the background thread, for as long as the
 //! log stays within its bound.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, Weak};
 
 use super::Task;
@@ -21,7 +22,6 @@ use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::Rank;
 use crate::io::sync::Mutex;
 use crate::log::{Event, EventKind, Log, LogListener, Need};
-use crate::sorted::SortedSet;
 use crate::types::{TimestampMs, TopicPartition};
 
 /// The part that frees space. It is above this one, and its caller holds no lock.
@@ -39,9 +39,9 @@ pub(super) struct OnRoll {
     /// Whether the manager runs retention without being asked to. A command does not.
     is_owners: bool,
     /// The loaded logs whose configuration the program may be about to replace.
-    unopened: Mutex<SortedSet<TopicPartition>>,
+    unopened: Mutex<BTreeSet<TopicPartition>>,
     /// The logs whose retention is left to the background thread.
-    requested: Mutex<SortedSet<TopicPartition>>,
+    requested: Mutex<BTreeSet<TopicPartition>>,
     reclaim: OnceLock<Weak<dyn FreeSpace>>,
     limit_warnings: Arc<LimitWarnings>,
     sweep: Arc<Sweep>,
@@ -112,7 +112,7 @@ impl OnRoll {
     }
 
     /// Returns the logs whose retention was left to the background thread.
-    pub(super) fn take_requests(&self) -> SortedSet<TopicPartition> {
+    pub(super) fn take_requests(&self) -> BTreeSet<TopicPartition> {
         std::mem::take(&mut self.requested.lock())
     }
 

@@ -1,12 +1,12 @@
 //! How far an opening is, for other threads to see while it lasts: the manager itself is not there yet. Implements manager.md
 //! 14 (remainingLogsToRecover, remainingSegmentsToRecover).
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::io::sync::Mutex;
-use crate::sorted::SortedMap;
 use crate::types::TopicPartition;
 
 /// Given in [`super::ManagerOptions::progress`] and looked at by another thread while [`super::Manager::open`] runs.
@@ -84,7 +84,7 @@ struct DirState {
     logs_left: u64,
     /// Of the logs that are loaded.
     bytes_loaded: u64,
-    at_work: SortedMap<u32, Arc<Load>>,
+    at_work: BTreeMap<u32, Arc<Load>>,
 }
 
 #[derive(Debug)]

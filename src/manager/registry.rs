@@ -2,7 +2,7 @@
 //!
 //! Only this file changes these three sets. The `read` methods return read-only views, which block changes until dropped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,10 +14,9 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::{Mutex, RwLock, RwLockWriteGuard};
 use crate::log::{Log, LogCounts};
 use crate::log_table::Catalog;
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Offset, TopicPartition};
 
-pub(super) type Logs = SortedMap<TopicPartition, Arc<Log>>;
+pub(super) type Logs = BTreeMap<TopicPartition, Arc<Log>>;
 
 #[derive(Debug)]
 pub(super) struct Registry {
@@ -32,9 +31,9 @@ pub(super) struct Registry {
     loading: Mutex<()>,
     swapping: RwLock<()>,
     /// The partitions that are being moved.
-    moving: Mutex<SortedSet<TopicPartition>>,
+    moving: Mutex<BTreeSet<TopicPartition>>,
     /// For each future log, the lowest offset that its log was truncated to since the future log last followed.
-    outdated: Mutex<SortedMap<TopicPartition, Offset>>,
+    outdated: Mutex<BTreeMap<TopicPartition, Offset>>,
 }
 
 /// The counters of all topics together, and of each topic.

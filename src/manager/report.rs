@@ -5,7 +5,6 @@ use std::path::Path;
 use super::{DirOpening, OpenCounts, OpenProgress};
 use crate::error::{Error, ErrorKind};
 use crate::log::{Event, Finding, FindingKind, LoadNotes};
-use crate::sorted::OrderBy;
 use crate::types::{TimestampMs, TopicPartition};
 
 #[derive(Default)]
@@ -65,7 +64,7 @@ impl Report {
     /// Sorts the findings and keeps the final counters.
     pub(super) fn end_loading(&mut self, progress: &OpenProgress) {
         let findings = &mut self.findings;
-        findings.order_by(|a, b| (&a.dir, &a.partition).cmp(&(&b.dir, &b.partition)));
+        findings.sort_by(|a, b| (&a.dir, &a.partition).cmp(&(&b.dir, &b.partition)));
         self.progress = progress.own();
     }
 

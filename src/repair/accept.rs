@@ -1,5 +1,6 @@
 //! The part of a repair before the recovery: it accepts the losses of each damaged log, and makes the next load recover that log in full.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -18,7 +19,6 @@ use crate::log::{Finding, Salvage, Shutdown, open_all, truncate_at_loss};
 use crate::manager::{
     BrokerView, ReplicaList, StoredTopics, accept_missing_logs, lost_logs, recreate_lost_log,
 };
-use crate::sorted::SortedSet;
 use crate::types::{Offset, TopicPartition};
 
 /// Prepares the `selection`, which has one directory, after the replay of its `journal`. In a dry run `overlay` is `fs`.
@@ -129,7 +129,7 @@ fn damaged_logs(
     fs: &dyn FileSystem,
     dir: &Path,
     verdict: &Verdict,
-) -> Result<SortedSet<TopicPartition>> {
+) -> Result<BTreeSet<TopicPartition>> {
     if verdict.unlisted == 0 {
         let damage = verdict
             .flaws

@@ -1,19 +1,19 @@
 //! Holds a repair to its plan. Only planned changes have a copy in the quarantine, so any other change is refused.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Change, Fate};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{FileOperation, FileSystem, FileWatch, WatchedFs};
-use crate::sorted::{SortedMap, SortedSet};
 
 #[derive(Debug)]
 struct Guard {
     base: Arc<dyn FileSystem>,
-    listed: SortedMap<PathBuf, Fate>,
+    listed: BTreeMap<PathBuf, Fate>,
     /// Files that the dry run wrote to no lasting effect: temporary files, and indexes rebuilt to the same content.
-    scratch: SortedSet<PathBuf>,
+    scratch: BTreeSet<PathBuf>,
 }
 
 /// Returns a file system that allows only `changes` below `dir`, and writes to the `scratch` files.
@@ -21,7 +21,7 @@ pub(super) fn guarded(
     base: &Arc<dyn FileSystem>,
     dir: &Path,
     changes: &[Change],
-    scratch: SortedSet<PathBuf>,
+    scratch: BTreeSet<PathBuf>,
 ) -> Arc<dyn FileSystem> {
     let guard = Guard {
         base: Arc::clone(base),

@@ -10,6 +10,7 @@ mod guard;
 mod mend;
 mod scope;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -25,7 +26,6 @@ use crate::io::{
 use crate::log::verdict::Policy;
 use crate::log::{Custody, Finding};
 use crate::manager::{Manager, ManagerOptions};
-use crate::sorted::SortedSet;
 use crate::types::{TopicPartition, to_usize};
 
 /// Files are compared and copied in pieces of this size.
@@ -183,13 +183,13 @@ fn dry_run(
     only: &[TopicPartition],
     config: &Arc<Resolved>,
     method: Method,
-) -> Result<(Plan, Vec<Cost>, SortedSet<PathBuf>)> {
+) -> Result<(Plan, Vec<Cost>, BTreeSet<PathBuf>)> {
     let mut plan = Plan {
         verdict: Selection::in_dir(dir, only).verify_idle(&**base)?,
         changes: Vec::new(),
         findings: Vec::new(),
     };
-    let mut scratch = SortedSet::new();
+    let mut scratch = BTreeSet::new();
     if !plan.verdict.is_damaged() {
         return Ok((plan, Vec::new(), scratch));
     }

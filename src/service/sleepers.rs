@@ -1,11 +1,11 @@
 //! Calls that sleep until something changes that they look at themselves.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::io::sync::Mutex;
 use crate::log::Wake;
-use crate::sorted::SortedMap;
 
 /// Who sleeps. Whoever enlists looks after that; whoever changes something wakes after that: so one sees the other.
 #[derive(Debug, Default)]
@@ -18,7 +18,7 @@ pub(crate) struct Sleepers {
 #[derive(Debug, Default)]
 struct Enlisted {
     next_id: u64,
-    all: SortedMap<u64, Arc<dyn Wake>>,
+    all: BTreeMap<u64, Arc<dyn Wake>>,
 }
 
 /// A place among the sleepers; dropping it leaves it.

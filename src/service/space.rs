@@ -8,7 +8,6 @@ use crate::error::Result;
 use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline, Stopwatch, thread};
 use crate::log::{Condition, Log, WaitKind, Wake};
-use crate::sorted::OrderBy;
 use crate::types::Offset;
 
 /// Space also comes from the clock and from other processes, which wake nobody. The pause between two checks for that grows with the
@@ -172,7 +171,7 @@ impl SpaceWaits {
             .filter_map(|(wait, wake)| Some((wait.upgrade()?, wake)))
             .collect();
         let wish = |wait: &SpaceWait| (Arc::as_ptr(&wait.log), wait.bytes);
-        all.order_by_key(|(wait, _)| wish(wait));
+        all.sort_by_key(|(wait, _)| wish(wait));
         for same in all.chunk_by(|(a, _), (b, _)| wish(a) == wish(b)) {
             let first = &same[0].0;
             first.log.space_waiters().enlist(&self.bell);

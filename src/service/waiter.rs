@@ -5,7 +5,7 @@
 //! then and there: an entry that was woken for nothing is armed again, and never given. Only while read-only
 //! logs are armed does a thread run, which refreshes them. Likewise one thread frees the space that entries wait for.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt::Debug;
 use std::os::fd::RawFd;
 use std::sync::Arc;
@@ -22,7 +22,6 @@ use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline, Stopwatch, WaitFd, thread};
 use crate::log::{Condition, Enlisted, Event, EventListener, Log, Monitor, Wake, Watch};
 use crate::manager::Manager;
-use crate::sorted::{OrderBy, SortedSet};
 use crate::types::Offset;
 
 /// Polls that are due within this time share a round.
@@ -98,7 +97,7 @@ struct State<T: Tag> {
     /// Those to be looked at, the first woken first.
     woken: VecDeque<u64>,
     /// When those with a timeout are to be looked at.
-    timeouts: SortedSet<(Deadline, u64)>,
+    timeouts: BTreeSet<(Deadline, u64)>,
     /// What the descriptor's timer is set to.
     timer: Deadline,
     is_closed: bool,
@@ -281,7 +280,7 @@ impl<T: Tag> Shared<T> {
         drop(state);
         changes::check();
         let mut next = Deadline::NEVER;
-        followed.order_by_key(|armed| Arc::as_ptr(&armed.log));
+        followed.sort_by_key(|armed| Arc::as_ptr(&armed.log));
         for entries in followed.chunk_by(|a, b| Arc::ptr_eq(&a.log, &b.log)) {
             let log = &entries[0].log;
             log.ring_on_change(&self.refresher);
@@ -405,7 +404,7 @@ impl<T: Tag> Waiter<T> {
                 next_id: 0,
                 armed: HashMap::new(),
                 woken: VecDeque::new(),
-                timeouts: SortedSet::new(),
+                timeouts: BTreeSet::new(),
                 timer: Deadline::NEVER,
                 is_closed: false,
                 is_refreshing: false,

@@ -1,6 +1,7 @@
 //! Transactions of a log: those that are open, and those that ended but are not replicated yet. Implements state.md 5.
 
-use crate::sorted::SortedMap;
+use std::collections::BTreeMap;
+
 use crate::types::{Offset, ProducerId};
 
 /// A transaction that ended.
@@ -27,9 +28,9 @@ pub(crate) struct UnstableTxn {
 /// The transactions that make offsets unstable, by their first offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transactions {
-    ongoing: SortedMap<Offset, ProducerId>,
+    ongoing: BTreeMap<Offset, ProducerId>,
     /// Producers and marker offsets of transactions that ended at or above the high watermark.
-    unreplicated: SortedMap<Offset, (ProducerId, Offset)>,
+    unreplicated: BTreeMap<Offset, (ProducerId, Offset)>,
 }
 
 impl Transactions {

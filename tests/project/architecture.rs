@@ -24,7 +24,7 @@ const LAYERS: [&[&str]; 16] = [
     &["format"],
     &["io"],
     &["config"],
-    &["error", "sorted", "types"],
+    &["error", "types"],
 ];
 
 pub(crate) struct Source {

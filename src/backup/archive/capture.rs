@@ -1,5 +1,6 @@
 //! Fixes what an archive will hold, before its first byte is written.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -21,7 +22,6 @@ use crate::inspect::view::{holders, partitions};
 use crate::inspect::{Selection, ensure_is_dir};
 use crate::io::{EntryKind, FileSystem, absolute, exists, make_room_for_files, read_file};
 use crate::log::{Finding, check_link};
-use crate::sorted::SortedSet;
 use crate::types::{ProducerId, TopicPartition};
 
 /// Log directories as they were at one instant. Their segments are open, so their owner may delete or replace them.
@@ -98,7 +98,7 @@ impl Capture {
     fn add_logs(&mut self, sources: &mut Sources<'_>) -> Result<()> {
         let bounded = sources.bounds.iter().flat_map(Bounds::keys);
         let all = sources.planned.iter().chain(bounded).cloned();
-        let (offsets, mut others): (SortedSet<_>, SortedSet<_>) = all.partition(has_positions);
+        let (offsets, mut others): (BTreeSet<_>, BTreeSet<_>) = all.partition(has_positions);
         for partition in &offsets {
             self.add_log(sources, partition)?;
         }
@@ -218,7 +218,7 @@ fn resolve(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Result<Vec<PathBuf>> {
     if dirs.is_empty() {
         return Err(Error::invalid_argument("a backup needs a log directory"));
     }
-    let mut seen = SortedSet::new();
+    let mut seen = BTreeSet::new();
     for dir in dirs {
         ensure_is_dir(fs, dir)?;
         if !seen.insert(fs.canonicalize(dir)?) {

@@ -1,5 +1,6 @@
 //! Checks the entries of an archive as they arrive, and all of them against the inventory at its end.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io::Read;
 use std::path::PathBuf;
@@ -17,7 +18,6 @@ use crate::format::names::{MAX_NAME_BYTES, REMOTE_INDEX_CACHE, parse_topic_parti
 use crate::format::{dir_limit, incomplete, meta_properties, store_file};
 use crate::inspect::verify::kraft::BOOTSTRAP;
 use crate::io::{EntryKind, File};
-use crate::sorted::SortedMap;
 use crate::types::{TopicPartition, to_usize};
 
 /// The files that an archive may have directly in a log directory.
@@ -56,7 +56,7 @@ pub(super) enum Place {
 pub struct Receiver {
     /// The number of log directories so far.
     pub(super) dirs: usize,
-    items: SortedMap<String, Item>,
+    items: BTreeMap<String, Item>,
     pub(super) inventory: Option<Inventory>,
     piece: Vec<u8>,
 }

@@ -11,6 +11,7 @@
 //! A repeated restore removes what belongs to the earlier one, and starts again. The exception is a restore that was interrupted
 //! between two of the last removals: all its files are in place, so the repetition only removes the other folders.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -41,7 +42,6 @@ use crate::io::{
 use crate::log::Shutdown;
 use crate::manager::{BrokerView, StoredTopics, introduce_siblings, remove_tree};
 use crate::segment::sync_if_exists;
-use crate::sorted::SortedSet;
 use crate::types::{Offset, TopicPartition};
 
 /// A restore that receives the entries of an archive one by one. If it is dropped before [`Self::finish`] has verified them, it
@@ -361,7 +361,7 @@ fn find(fs: &dyn FileSystem, dir: &Path) -> Result<Found> {
     let has_staging = entries.iter().any(|entry| entry.name == RESTORING_DIR);
     let stored = read_parsed(fs, &inventory_file(dir), u64::MAX, Inventory::parse)?;
     let inventory = stored.and_then(Result::ok);
-    let mut listed = SortedSet::new();
+    let mut listed = BTreeSet::new();
     if let Some(inventory) = &inventory {
         let paths = inventory.items.keys();
         listed.extend(paths.filter_map(|path| path.split('/').nth(1)));

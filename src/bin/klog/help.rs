@@ -3,8 +3,6 @@
 //! Scripts read the list as clap prints it: it starts at `Commands:`, ends at a blank line, and only the names are indented
 //! by two spaces. The title of a group is therefore indented like the rest of a long description.
 
-use klog::unstable::OrderBy;
-
 use clap::{Command, CommandFactory};
 
 use crate::commands::{Args, TASKS};
@@ -26,7 +24,7 @@ pub(crate) fn command() -> Command {
         found.unwrap_or((TASKS.len() - 1, usize::MAX))
     };
     let mut commands: Vec<_> = all.get_subcommands().collect();
-    commands.order_by_key(|command| position(command));
+    commands.sort_by_key(|command| position(command));
     let width = commands
         .iter()
         .map(|command| command.get_name().len())

@@ -1,5 +1,6 @@
 //! Resolves the directories and the topic or partition names of a command line.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,6 @@ use klog::format::names::{
 use klog::inspect::Selection;
 use klog::io::{FileSystem, RealFs, read_file, read_stream};
 use klog::types::TopicPartition;
-use klog::unstable::{SortedMap, SortedSet};
 use parking_lot::Mutex;
 
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -61,7 +61,7 @@ pub(crate) fn read_properties(path: &Path) -> Result<Vec<u8>> {
 /// Reads a file or a pipe that an option names. A command may need it more than once, so a pipe's content is kept.
 pub(crate) fn read_input(path: &Path, kind: &str) -> Result<Vec<u8>> {
     const PIPE_BYTES_MAX: u64 = 4 << 20;
-    static PIPES: Mutex<SortedMap<PathBuf, Vec<u8>>> = Mutex::new(SortedMap::new());
+    static PIPES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
     let mut pipes = PIPES.lock();
     if let Some(content) = pipes.get(path) {
         return Ok(content.clone());
@@ -89,8 +89,8 @@ pub(crate) fn with_metadata_dir(typed: &Path, properties: &[PathBuf]) -> Result<
 }
 
 /// The partitions that the directories hold.
-pub(crate) fn partitions(dirs: &[PathBuf]) -> Result<SortedSet<TopicPartition>> {
-    let mut found = SortedSet::new();
+pub(crate) fn partitions(dirs: &[PathBuf]) -> Result<BTreeSet<TopicPartition>> {
+    let mut found = BTreeSet::new();
     for dir in dirs {
         // Its error for a missing directory is that of the other commands.
         let fs = klog::inspect::narrowed(&(std::sync::Arc::new(RealFs) as _), dir, &[])?;
@@ -217,7 +217,7 @@ pub(crate) fn logs(dirs: Vec<PathBuf>, names: &[Name]) -> Result<Selection> {
     for dir in &dirs {
         all.extend(klog::unstable::lost_logs(&RealFs, &dirs, dir)?);
     }
-    let mut only = SortedSet::new();
+    let mut only = BTreeSet::new();
     for name in names {
         // A topic may have partitions on any disk.
         if !name

@@ -1,5 +1,6 @@
 //! How a verb reaches the directory of a store: through the application that has it open, or while it keeps applications out.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use klog::io::{FileLock, FileSystem, Holder, RealFs};
 use klog::log::escape;
 use klog::store::admin::{self, Found};
 use klog::store::{GroupStatus, JobFilter, JobInfo, Status, StoreOptions, Topic, TopicStatus};
-use klog::unstable::{OrderBy, SortedMap, is_dead_letter_queue, metrics_of_owner, status_of_owner};
+use klog::unstable::{is_dead_letter_queue, metrics_of_owner, status_of_owner};
 use klog::{Error, ErrorKind, Log, Patience, Result, Store, TopicKind};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 use crate::memory;
 
 /// The owner locks that the verb holds until it ends, by directory.
-static LOCKS: Mutex<SortedMap<PathBuf, Box<dyn FileLock>>> = Mutex::new(SortedMap::new());
+static LOCKS: Mutex<BTreeMap<PathBuf, Box<dyn FileLock>>> = Mutex::new(BTreeMap::new());
 
 /// The directory, if `dirs` is that of one store.
 pub(crate) fn dir_of(dirs: &[PathBuf]) -> Option<&Path> {
@@ -45,7 +46,7 @@ pub(crate) fn lock(dirs: &[PathBuf]) -> Result<()> {
     let mut stores = stores
         .map(|dir| RealFs.canonicalize(dir))
         .collect::<Result<Vec<_>>>()?;
-    stores.order();
+    stores.sort();
     for dir in stores {
         if !try_lock(&dir)? {
             let text = format!(

@@ -1,6 +1,6 @@
 //! What Java does to text and tables, where it shows in the output.
 
-use crate::sorted::SortedMap;
+use std::collections::BTreeMap;
 
 /// Java's replacement for bytes that are no UTF-8.
 const REPLACEMENT: &[u8] = "\u{fffd}".as_bytes();
@@ -99,7 +99,7 @@ pub(crate) fn hash_order(keys: &[String]) -> Vec<usize> {
     while keys.len() > capacity / 4 * 3 + 1 {
         capacity *= 2;
     }
-    let mut buckets: SortedMap<usize, Vec<usize>> = SortedMap::new();
+    let mut buckets: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     for (i, key) in keys.iter().enumerate() {
         let hash = key.encode_utf16().fold(0_u32, |h, unit| {
             h.wrapping_mul(31).wrapping_add(unit.into())

@@ -1,11 +1,12 @@
 //! Records of `__remote_log_metadata`: segments in remote storage and what becomes of them, as Kafka's objects describe themselves.
 
+use std::collections::BTreeMap;
+
 use super::frame::{Part, ensure_all_read, frame, unknown_metadata, unreadable};
 use super::json::Writer;
 use super::out::Out;
 use super::stop::Thrown;
 use crate::format::schema::{Bytes, skip_tags};
-use crate::sorted::SortedMap;
 
 type Result<T> = std::result::Result<T, Thrown>;
 
@@ -86,7 +87,7 @@ struct Segment {
     broker: i32,
     max_time: i64,
     time: i64,
-    epochs: SortedMap<i32, i64>,
+    epochs: BTreeMap<i32, i64>,
     size: i32,
     custom_bytes: Option<usize>,
     state: i8,
@@ -284,13 +285,13 @@ impl Segment {
     }
 }
 
-fn epochs(bytes: &mut Bytes<'_>, version: i16) -> Result<SortedMap<i32, i64>> {
+fn epochs(bytes: &mut Bytes<'_>, version: i16) -> Result<BTreeMap<i32, i64>> {
     let count = bytes.varint()?.wrapping_sub(1);
     let fits = usize::try_from(count).is_ok_and(|count| count <= bytes.remaining());
     if !fits || count > ELEMENTS_MAX {
         return Err(Thrown::runtime("more leader epochs than there are bytes"));
     }
-    let mut epochs = SortedMap::new();
+    let mut epochs = BTreeMap::new();
     for _ in 0..count {
         ensure_known(version)?;
         let (epoch, start) = (bytes.int32()?, bytes.int64()?);

@@ -14,6 +14,7 @@ mod vanished;
 mod words;
 
 use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -29,7 +30,6 @@ use crate::format::{incomplete, meta_properties};
 use crate::io::{DirEntry, EntryKind, FileSystem, exists};
 use crate::log::manifest_file::{Evidence, lost_segments};
 use crate::manager::{BrokerView, StoredTopics, empty_mount_points, lost_logs, read_incomplete};
-use crate::sorted::{OrderBy, SortedSet};
 use crate::types::TopicPartition;
 use words::{DUPLICATE, EPOCHS, FOREIGN, INCOMPLETE, LEFTOVER, UNREADABLE, Words};
 
@@ -305,9 +305,9 @@ struct Run<'a> {
     broker: OnceCell<BrokerView>,
     topics: OnceCell<RefCell<StoredTopics>>,
     /// The logs that were checked.
-    seen: SortedSet<TopicPartition>,
+    seen: BTreeSet<TopicPartition>,
     /// The files and logs that the inventory of a backup does not list. They are not checked.
-    unlisted: SortedSet<PathBuf>,
+    unlisted: BTreeSet<PathBuf>,
     report: Report,
 }
 
@@ -320,8 +320,8 @@ impl<'a> Run<'a> {
             dirs: selection.dirs.iter().map(live).collect(),
             broker: OnceCell::new(),
             topics: OnceCell::new(),
-            seen: SortedSet::new(),
-            unlisted: SortedSet::new(),
+            seen: BTreeSet::new(),
+            unlisted: BTreeSet::new(),
             report: Report {
                 verdict: Verdict::default(),
                 partition: None,
@@ -404,7 +404,7 @@ impl<'a> Run<'a> {
         let (fs, selection, report) = (self.fs, self.selection, &mut self.report);
         let dir = &selection.dirs[index];
         let mut entries = fs.list(dir)?;
-        entries.order_by(|a, b| a.name.cmp(&b.name));
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
         let has_metadata = entries
             .iter()
             .any(|entry| classify_dir(&entry.name) == DirKind::ClusterMetadata);

@@ -1,5 +1,6 @@
 //! One log: which files are there, its segments in order, and the small files beside them.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::segment::{self, Rank, Walk};
@@ -16,7 +17,6 @@ use crate::inspect::view::Facts;
 use crate::io::{DirEntry, EntryKind, FileSystem};
 use crate::log::read_writer_history;
 use crate::segment::path_of;
-use crate::sorted::{OrderBy, SortedMap};
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TopicPartition};
 
@@ -41,7 +41,7 @@ pub(super) fn check(
     report: &mut Report,
 ) -> Result<()> {
     report.verdict.looked.logs += 1;
-    entries.order_by(|a, b| a.name.cmp(&b.name));
+    entries.sort_by(|a, b| a.name.cmp(&b.name));
     entries.retain(|entry| !small_files::is_dangling(fs, dir, entry, report));
     small_files::properties(fs, dir, report)?;
     small_files::writers(fs, dir, report)?;
@@ -200,7 +200,7 @@ fn epochs_and_id(
 /// Snapshots of producers that are not where the log has them.
 fn snapshots(
     dir: &Path,
-    files: &SortedMap<Offset, Vec<SegmentFileKind>>,
+    files: &BTreeMap<Offset, Vec<SegmentFileKind>>,
     active: Offset,
     end: Offset,
     has_producers: bool,
@@ -274,8 +274,8 @@ fn sort(
     dir: &Path,
     entries: &[DirEntry],
     report: &mut Report,
-) -> SortedMap<Offset, Vec<SegmentFileKind>> {
-    let mut files: SortedMap<Offset, Vec<SegmentFileKind>> = SortedMap::new();
+) -> BTreeMap<Offset, Vec<SegmentFileKind>> {
+    let mut files: BTreeMap<Offset, Vec<SegmentFileKind>> = BTreeMap::new();
     for entry in entries {
         let path = dir.join(&entry.name);
         match SegmentFile::parse(&entry.name) {

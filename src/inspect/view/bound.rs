@@ -1,5 +1,6 @@
 //! Where a log ended at an earlier instant, so that a later view can end there too.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::View;
@@ -8,20 +9,19 @@ use crate::error::Result;
 use crate::format::names::{SegmentFile, SegmentFileKind};
 use crate::io::{FileIdentity, FileSystem, OpenMode, written_end};
 use crate::segment::{BatchReader, Consumer, path_of};
-use crate::sorted::SortedMap;
 use crate::types::Offset;
 
 pub(crate) struct Bound {
     dir: PathBuf,
     lineage: Lineage,
-    segments: SortedMap<Offset, FileIdentity>,
+    segments: BTreeMap<Offset, FileIdentity>,
     /// The log had the batches that start before this position in the segment with this base offset.
     pub(crate) end: (Offset, u64),
 }
 
 /// The segments that a log had at one instant.
 #[derive(Default)]
-pub(crate) struct Listing(SortedMap<Offset, FileIdentity>);
+pub(crate) struct Listing(BTreeMap<Offset, FileIdentity>);
 
 impl Listing {
     pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Self> {
@@ -29,8 +29,8 @@ impl Listing {
     }
 }
 
-fn segments(fs: &dyn FileSystem, dir: &Path) -> Result<SortedMap<Offset, FileIdentity>> {
-    let mut found = SortedMap::new();
+fn segments(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<Offset, FileIdentity>> {
+    let mut found = BTreeMap::new();
     for entry in fs.list(dir)? {
         let file = SegmentFile::parse(&entry.name);
         if let Some(file) =

@@ -3,6 +3,7 @@
 //! Each file keeps the length that it had at the start, and stays open so that its owner may rename or delete it. Renames and
 //! removals in the directory change only this listing, and all other changes are refused.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
@@ -18,7 +19,6 @@ use crate::io::{
     default_max_open,
 };
 use crate::segment::{BatchReader, BatchScan, Consumer, Step};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Offset, TimestampMs, to_usize};
 
 /// The file system below a view.
@@ -68,7 +68,7 @@ impl Base<'_> {
 pub(crate) struct Files<'a> {
     base: Base<'a>,
     dir: PathBuf,
-    entries: Mutex<SortedMap<OsString, Entry>>,
+    entries: Mutex<BTreeMap<OsString, Entry>>,
 }
 
 #[derive(Clone, Debug)]
@@ -112,8 +112,8 @@ fn last_base<'n>(names: impl Iterator<Item = &'n OsString>) -> Option<Offset> {
 fn list_with_identities(
     fs: &dyn FileSystem,
     dir: &Path,
-) -> Result<(Vec<DirEntry>, SortedMap<OsString, FileIdentity>)> {
-    let mut identities = SortedMap::new();
+) -> Result<(Vec<DirEntry>, BTreeMap<OsString, FileIdentity>)> {
+    let mut identities = BTreeMap::new();
     for _ in 0..4 {
         let (listed, known) = (fs.list(dir)?, identities.len());
         for entry in listed.iter().filter(|entry| is_state(entry)) {
@@ -144,7 +144,7 @@ impl<'a> Files<'a> {
             None => (1, None),
             Some(file) => (2, Some(file)),
         });
-        let (mut entries, mut open_left) = (SortedMap::<_, Entry>::new(), base.open_max());
+        let (mut entries, mut open_left) = (BTreeMap::<_, Entry>::new(), base.open_max());
         for entry in listed {
             let origin = dir.join(&entry.name);
             let (mut stat, mut file) = (None, None);
@@ -200,7 +200,7 @@ impl<'a> Files<'a> {
             Some(file) if file.offset >= last && !entries.contains_key(&entry.name) => false,
             _ => is_state(entry),
         };
-        let names = |listed: Vec<DirEntry>| -> SortedSet<OsString> {
+        let names = |listed: Vec<DirEntry>| -> BTreeSet<OsString> {
             let listed = listed.into_iter().filter(matters);
             listed.map(|entry| entry.name).collect()
         };
@@ -319,7 +319,7 @@ impl<'a> Files<'a> {
     }
 }
 
-fn listing(entries: &SortedMap<OsString, Entry>) -> Vec<DirEntry> {
+fn listing(entries: &BTreeMap<OsString, Entry>) -> Vec<DirEntry> {
     let of = |(name, entry): (&OsString, &Entry)| DirEntry {
         name: name.clone(),
         kind: entry.kind,

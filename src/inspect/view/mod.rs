@@ -15,6 +15,7 @@ mod bound;
 mod files;
 mod lineage;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -27,7 +28,6 @@ use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
 use crate::io::{EntryKind, FileIdentity, FileSystem, exists};
 use crate::log::settle_swaps;
 use crate::manager::{ForeignCheckpoint, has_moved};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Offset, TopicPartition};
 
 pub(crate) use bound::{Bound, Listing};
@@ -51,7 +51,7 @@ pub(crate) struct LiveDir<'a> {
     high_watermarks: ForeignCheckpoint,
     replicas: ForeignCheckpoint,
     /// The views that [`Self::hold`] took, until they are read.
-    held: SortedMap<PathBuf, View<'a>>,
+    held: BTreeMap<PathBuf, View<'a>>,
 }
 
 /// What the log directory says about one log.
@@ -92,7 +92,7 @@ impl<'a> LiveDir<'a> {
             first_dirty: checkpoint(CLEANER_FILE),
             high_watermarks: checkpoint(HIGH_WATERMARK_FILE),
             replicas: checkpoint(REPLICA_FILE),
-            held: SortedMap::new(),
+            held: BTreeMap::new(),
         }
     }
 
@@ -271,8 +271,8 @@ fn busy(dir: &Path, why: &str) -> Error {
 pub(crate) fn partitions(
     fs: &dyn FileSystem,
     dirs: &[PathBuf],
-) -> Result<SortedSet<TopicPartition>> {
-    let mut found = SortedSet::new();
+) -> Result<BTreeSet<TopicPartition>> {
+    let mut found = BTreeSet::new();
     // Twice, because a log may move to a directory that was just listed.
     for dir in dirs.iter().chain(dirs.iter().rev().skip(1)) {
         for entry in fs.list(dir)? {

@@ -39,7 +39,6 @@ use crate::log::writer::{
     Attempt, Tail, Witness, Writer, WriterGuard, check_expected_end, request_for,
 };
 use crate::log::{AppendOptions, AppendResult, DirHealth, Log, Precondition};
-use crate::sorted::OrderBy;
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
 /// An upper bound for the bytes that a journal entry stores about one log, apart from its topic name and its batches.
@@ -249,7 +248,7 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
         .flatten()
         .map(|item| Arc::clone(&item.log))
         .collect();
-    logs.order_by(|a, b| order(a).cmp(&order(b)));
+    logs.sort_by(|a, b| order(a).cmp(&order(b)));
     logs.dedup_by_key(|log| Arc::as_ptr(log));
     debug_assert!(
         logs.iter()

@@ -10,13 +10,14 @@
 //! So a commit's time says whether the group knew of the removal. The stored time is not before any earlier commit, whatever the clock has
 //! done. A commit that follows the removal gets a later time only if the group knew of it.
 
+use std::collections::BTreeMap;
+
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::log_properties::{self, RemovedTombstones};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::timer;
 use crate::io::sync::Mutex;
 use crate::log::{Log, PropertiesFile};
-use crate::sorted::SortedMap;
 use crate::types::{Offset, TimestampMs};
 
 /// What this process knows of the removals in a log.
@@ -27,7 +28,7 @@ pub(super) struct Removals(Mutex<Known>);
 struct Known {
     latest: Option<RemovedTombstones>,
     /// For each group that has resumed or committed, the latest removal that it knows of.
-    checked: SortedMap<String, Option<RemovedTombstones>>,
+    checked: BTreeMap<String, Option<RemovedTombstones>>,
 }
 
 impl Log {

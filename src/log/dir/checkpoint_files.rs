@@ -4,6 +4,7 @@
 //! offsets would then be applied to the new records: an old recovery point, for example, would mark them as synced. So an append and the
 //! creation of a log first write the postponed files.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,7 +13,6 @@ use crate::error::{ErrorKind, Result};
 use crate::format::checkpoint::{self, Offsets};
 use crate::io::sync::Mutex;
 use crate::io::{FileSystem, read_file, replace_file, replace_file_unnamed};
-use crate::sorted::SortedMap;
 use crate::types::{Offset, TopicPartition};
 
 /// When a checkpoint file is written.
@@ -45,9 +45,9 @@ pub(super) struct CheckpointFiles {
 #[derive(Debug, Default)]
 struct State {
     /// The files that have been read or written, by name.
-    stored: SortedMap<&'static str, Durable>,
+    stored: BTreeMap<&'static str, Durable>,
     /// The content that is still to be written, by file name.
-    postponed: SortedMap<&'static str, Vec<u8>>,
+    postponed: BTreeMap<&'static str, Vec<u8>>,
 }
 
 /// What a checkpoint file holds after power loss.

@@ -11,6 +11,7 @@
 //! An *oversized* entry is larger than a half. It is written alone, at the start of the file, and may grow the file beyond its normal
 //! capacity.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
@@ -24,7 +25,6 @@ use crate::io::{
     write_zeros,
 };
 use crate::segment::Segment;
-use crate::sorted::SortedMap;
 use crate::types::{Offset, TopicPartition, to_usize};
 
 /// The file doubles in size when it grows, but gains at most this many spare bytes at a time.
@@ -59,7 +59,7 @@ pub(super) struct JournalFile {
     /// The sequence number of the first entry in the current half.
     half_first: u64,
     /// The targets of the current half, keyed by the memory address of the segment.
-    current: SortedMap<usize, Target>,
+    current: BTreeMap<usize, Target>,
     /// The targets of the other half. They are kept until a durable header has made its entries obsolete.
     older: Vec<Target>,
     /// How many of `older`, from its start, are synced.
@@ -281,7 +281,7 @@ impl JournalFile {
             next: 1,
             half_at: ENTRIES_AT,
             half_first: 1,
-            current: SortedMap::new(),
+            current: BTreeMap::new(),
             older: Vec::new(),
             older_synced: 0,
             _lock: lock,

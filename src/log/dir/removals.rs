@@ -1,14 +1,15 @@
 //! Schedules the removal of `.deleted` files for all logs of a manager. The manager asks here which logs have files due, so that it
 //! need not visit every log.
 
+use std::collections::BTreeSet;
+
 use crate::io::sync::Mutex;
-use crate::sorted::SortedSet;
 use crate::types::{TimestampMs, TopicPartition};
 
 /// The logs that have `.deleted` files, ordered by the monotonic time at which those are due. An entry may remain after its files have
 /// been removed.
 #[derive(Debug, Default)]
-pub(crate) struct Removals(Mutex<SortedSet<(TimestampMs, TopicPartition)>>);
+pub(crate) struct Removals(Mutex<BTreeSet<(TimestampMs, TopicPartition)>>);
 
 impl Removals {
     /// Records that the log of `partition` has files to remove at `due`.
@@ -17,9 +18,9 @@ impl Removals {
     }
 
     /// Removes and returns the logs that have files due at `now`.
-    pub(crate) fn take_due(&self, now: TimestampMs) -> SortedSet<TopicPartition> {
+    pub(crate) fn take_due(&self, now: TimestampMs) -> BTreeSet<TopicPartition> {
         let mut all = self.0.lock();
-        let mut due = SortedSet::new();
+        let mut due = BTreeSet::new();
         while all.first().is_some_and(|(at, _)| *at <= now) {
             due.extend(all.pop_first().map(|(_, partition)| partition));
         }

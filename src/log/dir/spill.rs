@@ -11,6 +11,7 @@
 //!    offset index, which rebuilds all its indexes.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,7 +26,6 @@ use crate::io::{
     DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, OpenMode, Spaces, Stat,
     remove_file_if_exists, replace_file,
 };
-use crate::sorted::{OrderBy, SortedMap};
 use crate::types::{TimestampMs, to_usize};
 
 thread_local! {
@@ -78,7 +78,7 @@ pub(super) struct SpilledFiles {
     any: AtomicBool,
 }
 
-type Files = SortedMap<PathBuf, Arc<MemoryFile>>;
+type Files = BTreeMap<PathBuf, Arc<MemoryFile>>;
 
 impl SpilledFiles {
     fn is_empty(&self) -> bool {
@@ -166,7 +166,7 @@ impl SpillFs {
     /// Writes the spilled files of a partition directory durably. The caller holds the log's append lock.
     pub(crate) fn write_out(&self, dir: &Path) -> Result<()> {
         let mut paths = self.spilled.paths_in(dir);
-        paths.order_by_key(|path| match kind_of(path) {
+        paths.sort_by_key(|path| match kind_of(path) {
             // Offset indexes follow the other indexes (rule 3). Snapshots come last, because a missing snapshot costs the least.
             Some(SegmentFileKind::Snapshot) => 2,
             Some(SegmentFileKind::OffsetIndex) => 1,

@@ -7,13 +7,13 @@
 //! The first unflushed append schedules a flush of its log, `flush.ms` later. If `log.flush.scheduler.interval.ms` is set, nothing is
 //! scheduled, and Kafka's periodic check applies instead. Without either key the delay is [`SyncRequests::default_delay_ms`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::config::{BrokerConfig, LogConfig};
 use crate::io::Bell;
 use crate::io::sync::Mutex;
-use crate::sorted::SortedSet;
 use crate::types::{TimestampMs, TopicPartition};
 
 /// The shortest delay of a flush whose `flush.ms` is not stated.
@@ -33,7 +33,7 @@ pub(crate) struct SyncRequests {
     /// False if `log.flush.scheduler.interval.ms` is set.
     schedules_flushes: bool,
     /// The scheduled flushes, ordered by the time at which they are due.
-    flushes: Mutex<SortedSet<(TimestampMs, TopicPartition)>>,
+    flushes: Mutex<BTreeSet<(TimestampMs, TopicPartition)>>,
     /// The shortest `flush.ms` that any log has had.
     shortest_ms: Mutex<Option<i64>>,
     wake: Arc<Bell>,

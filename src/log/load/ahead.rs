@@ -4,6 +4,7 @@
 //! truncates the log in an earlier segment, it discards them. A helper blocks when it is too far ahead, which bounds the memory.
 //! See docs/reference/durability.md and tests/spec/manager.md 2.3.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
@@ -16,7 +17,6 @@ use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::io::{Bell, Deadline, thread};
 use crate::log::segments::with_limits;
 use crate::segment::{Segment, Verified};
-use crate::sorted::SortedMap;
 use crate::types::{LeaderEpoch, Offset, to_usize};
 
 /// The most batches of one segment that may wait for recovery. Each takes about 150 bytes, and a control batch also its own bytes.
@@ -112,7 +112,7 @@ pub(super) struct ReadAhead<'scope, 'env> {
     spare: &'env SpareThreads,
     progress: Option<&'env dyn RecoveryProgress>,
     /// The scans that recovery has not taken yet, by the base offset of their segment.
-    scans: SortedMap<Offset, SegmentScan>,
+    scans: BTreeMap<Offset, SegmentScan>,
     threads: Vec<ScopedJoinHandle<'scope, ()>>,
     /// Set when recovery has ended, which cancels the remaining scans.
     is_cancelled: Arc<AtomicBool>,
@@ -137,7 +137,7 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
             scope,
             spare,
             progress,
-            scans: SortedMap::new(),
+            scans: BTreeMap::new(),
             threads: Vec::new(),
             is_cancelled: Arc::default(),
         }

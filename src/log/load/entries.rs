@@ -13,7 +13,6 @@ use crate::format::{
     epoch_checkpoint, key_index, log_properties, partition_metadata, writer_history,
 };
 use crate::io::{DirEntry, EntryKind, FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
-use crate::sorted::OrderBy;
 
 /// Lists the segment files in `dir`, including indexes and producer snapshots, sorted by offset and kind.
 pub(in crate::log) fn list_segment_files(
@@ -31,14 +30,14 @@ pub(super) fn segment_files(entries: &[DirEntry]) -> Vec<SegmentFile> {
         .filter(|entry| entry.kind == EntryKind::File && !is_disguised(&entry.name))
         .filter_map(|entry| SegmentFile::parse(&entry.name))
         .collect();
-    files.order();
+    files.sort();
     files
 }
 
 /// Adds a finding for each entry that belongs neither to Kafka nor to klog. Loading ignores these (tests/spec/hard-cases.md HC21).
 pub(super) fn note_foreign_entries(entries: &[DirEntry], notes: &mut LoadNotes) {
     let mut names: Vec<_> = entries.iter().collect();
-    names.order_by(|a, b| a.name.cmp(&b.name));
+    names.sort_by(|a, b| a.name.cmp(&b.name));
     for entry in names {
         let known = entry.kind == EntryKind::File
             && (SegmentFile::parse(&entry.name).is_some() || is_fixed_name(&entry.name));

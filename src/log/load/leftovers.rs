@@ -22,6 +22,7 @@
 //!
 //! Implements tests/spec/log.md 8.1-8.3 and W9, and tests/spec/hard-cases.md HC15 and HC16.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
 
@@ -30,7 +31,6 @@ use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::{FileSystem, OpenMode};
 use crate::log::report::{FindingKind, LoadNotes};
 use crate::segment::BatchScan;
-use crate::sorted::SortedSet;
 use crate::types::Offset;
 
 /// Completes or undoes an interrupted swap in `dir` and removes its `.deleted` files, like the first step of loading.
@@ -247,7 +247,7 @@ fn restore_originals(
     originals: &[SegmentFile],
     notes: &mut LoadNotes,
 ) -> Result<bool> {
-    let bases: SortedSet<Offset> = originals.iter().map(|f| f.offset).collect();
+    let bases: BTreeSet<Offset> = originals.iter().map(|f| f.offset).collect();
     for &base in bases.iter().rev() {
         for original in originals.iter().filter(|f| f.offset == base) {
             notes.note(

@@ -9,6 +9,7 @@
 //!
 //! Every other snapshot stays. It may be the only remaining record of a producer whose segments have been deleted.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -19,11 +20,10 @@ use crate::format::snapshot;
 use crate::io::{FileSystem, open_bounded, remove_file_if_exists};
 use crate::log::segments::with_limits;
 use crate::segment::{BatchReader, Consumer, Segment, Step, path_of};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Offset, ProducerId};
 
 /// The first offset of each producer's open transaction.
-type OpenTransactions = SortedMap<ProducerId, Offset>;
+type OpenTransactions = BTreeMap<ProducerId, Offset>;
 
 /// Durably removes the [`incomplete_snapshots`].
 pub(super) fn remove_incomplete_snapshots(
@@ -115,7 +115,7 @@ fn remove(
     fs.sync_dir(dir)
 }
 
-fn snapshot_offsets(fs: &dyn FileSystem, dir: &Path) -> Result<SortedSet<Offset>> {
+fn snapshot_offsets(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeSet<Offset>> {
     let files = list_segment_files(fs, dir)?.into_iter();
     let snapshots = files
         .filter(|file| file.kind == SegmentFileKind::Snapshot && file.state == FileState::Live);

@@ -45,6 +45,7 @@ mod split;
 mod synced;
 mod threads;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -75,7 +76,6 @@ use crate::io::{Clock, FileSystem, OverlayFs};
 use crate::segment::{
     Consumer, IndexFiles, Scanned, Segment, SegmentOptions, SegmentWriter, rename_files,
 };
-use crate::sorted::SortedSet;
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs};
 pub(super) use entries::list_segment_files;
@@ -366,7 +366,7 @@ fn load_once(source: Source<'_>) -> Attempt<Loaded> {
         notes,
         segments: Vec::new(),
         snapshots: None,
-        outdated: SortedSet::new(),
+        outdated: BTreeSet::new(),
         retired: Vec::new(),
         had_segments: false,
         has_manifest,
@@ -430,10 +430,10 @@ struct Loader<'a> {
     /// Whether the log start offset may have fallen, because its checkpoint was malformed.
     has_lost_start: bool,
     /// The offsets of the producer snapshots, once the directory has been listed for them.
-    snapshots: Option<SortedSet<Offset>>,
+    snapshots: Option<BTreeSet<Offset>>,
     /// The producer snapshots that recovery has yet to remove. They are beyond the start of its scan, so they may describe records that
     /// it truncates.
-    outdated: SortedSet<Offset>,
+    outdated: BTreeSet<Offset>,
     /// See [`Loaded::retired`].
     retired: Vec<Offset>,
     /// Whether the log has kept any segment from the disk. False if it had none, or if all ended below the log start offset.

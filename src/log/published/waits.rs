@@ -8,6 +8,7 @@
 //! **An append costs one atomic load** while there is no waiter. Otherwise it removes and wakes only the waiters whose offset it has
 //! passed, so waiters for distant offsets cost almost nothing.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -15,7 +16,6 @@ use super::Published;
 use super::watch::{WaitKind, Watch};
 use crate::io::sync::{MappedMutexGuard, Mutex, MutexGuard};
 use crate::log::dir::{DirHealth, Wake};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
 
 #[derive(Debug, Default)]
@@ -30,9 +30,9 @@ pub(super) struct WaitList {
 struct Entries {
     next_id: u64,
     /// The waiters by id.
-    waiting: SortedMap<u64, Entry>,
+    waiting: BTreeMap<u64, Entry>,
     /// For each [`WaitKind`], the awaited offset and the id of each waiter.
-    by_offset: [SortedSet<(Offset, u64)>; WaitKind::ALL.len()],
+    by_offset: [BTreeSet<(Offset, u64)>; WaitKind::ALL.len()],
     /// The log's truncation counter when the waiters were last checked. Each truncation changes the counter.
     truncations_seen: u64,
     /// The directory that wakes this list when it goes offline.
@@ -77,7 +77,7 @@ impl Entries {
         self.by_offset[condition.kind as usize].insert((condition.offset, id));
         self.waiting.insert(id, entry);
         debug_assert_eq!(
-            self.by_offset.iter().map(SortedSet::len).sum::<usize>(),
+            self.by_offset.iter().map(BTreeSet::len).sum::<usize>(),
             self.waiting.len(),
             "each waiter must be in exactly one set of offsets"
         );

@@ -2,6 +2,7 @@
 //!
 //! Implements tests/spec/log.md 5.4, and tests/spec/state.md 5.6 and 5.7.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -12,7 +13,6 @@ use crate::format::control::{self, ControlBatch};
 use crate::format::decoder::RecordDecoder;
 use crate::format::txn_index::AbortedTxn;
 use crate::segment::Segment;
-use crate::sorted::{OrderBy, SortedSet};
 use crate::types::{Offset, ProducerId};
 
 /// Returns an upper bound for the offsets of the batches before `position` in `segment`. It comes from the offset index if
@@ -39,13 +39,13 @@ pub(crate) struct Aborted {
     /// The aborted transactions that have not started yet, sorted so that the next one is last.
     upcoming: Vec<AbortedTxn>,
     /// The producers that are inside an aborted transaction.
-    open: SortedSet<ProducerId>,
+    open: BTreeSet<ProducerId>,
     decoder: Option<RecordDecoder>,
 }
 
 impl Aborted {
     pub(crate) fn new(mut txns: Vec<AbortedTxn>) -> Self {
-        txns.order_by_key(|txn| std::cmp::Reverse(txn.first_offset));
+        txns.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
         Self {
             upcoming: txns,
             ..Self::default()

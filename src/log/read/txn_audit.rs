@@ -10,6 +10,7 @@
 //! The scan may also meet corrupt bytes while a transaction is open. They may have held its marker, so it may seem to stay open forever.
 //! Such ranges are remembered, so that a committed read which stops at that transaction can report the corruption.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -25,7 +26,6 @@ use crate::log::replay::TxnReplay;
 use crate::log::salvage::LostMarkers;
 use crate::log::segments::{SegmentList, with_limits};
 use crate::segment::{BatchReader, Consumer, Corruption, Segment, Step};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
 
 /// The results of the checks so far. A truncation discards them.
@@ -39,13 +39,13 @@ pub(super) struct TxnAudit {
     /// again.
     reloaded_below: Offset,
     /// The base offsets of the segments that were checked.
-    checked: SortedSet<Offset>,
+    checked: BTreeSet<Offset>,
     /// The aborted transactions that the indexes lack, sorted by the offset of their marker.
     unindexed: Vec<AbortedTxn>,
     /// The index entries that the log contradicts.
     disproved: Vec<AbortedTxn>,
     /// The error for each corrupt range that may have held the marker of a transaction, by the first offset of the range.
-    lost_markers: SortedMap<Offset, Error>,
+    lost_markers: BTreeMap<Offset, Error>,
 }
 
 /// What the transaction indexes get wrong about a range of offsets.

@@ -7,7 +7,6 @@ use crate::format::batch::{Batch, BatchHeader};
 use crate::format::control::{self, ControlBatch};
 use crate::format::decoder::RecordDecoder;
 use crate::format::txn_index::AbortedTxn;
-use crate::sorted::OrderBy;
 use crate::types::Offset;
 
 /// The claims that a scan has yet to decide.
@@ -27,7 +26,7 @@ fn lowest_offset(entry: &AbortedTxn) -> Offset {
 
 impl Claims {
     pub(super) fn new(mut entries: Vec<AbortedTxn>) -> Self {
-        entries.order_by_key(|entry| std::cmp::Reverse(lowest_offset(entry)));
+        entries.sort_by_key(|entry| std::cmp::Reverse(lowest_offset(entry)));
         Self {
             upcoming: entries,
             ..Self::default()

@@ -4,6 +4,7 @@
 //! which the cleaner replaces segments by way of `.swap` files. A listing is therefore used only once a second one agrees on all closed
 //! segments, which the owner rarely changes.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::error::Result;
@@ -13,7 +14,6 @@ use crate::io::{FileIdentity, FileSystem, exists};
 use crate::log::load::list_segment_files;
 use crate::log::manifest_file;
 use crate::log::segments::SegmentList;
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
 
 /// The most times that a directory is listed in search of two listings that agree.
@@ -23,11 +23,11 @@ const LISTINGS_MAX: usize = 10;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Listing {
     /// The identity of each `.log` file.
-    logs: SortedMap<Offset, FileIdentity>,
+    logs: BTreeMap<Offset, FileIdentity>,
     /// The identity of each `.log.swap` file, which tells one swap from the next.
-    swaps: SortedMap<Offset, FileIdentity>,
+    swaps: BTreeMap<Offset, FileIdentity>,
     /// The `.log` and index files that are in use, and the `.swap` files that are about to be.
-    files: SortedSet<SegmentFile>,
+    files: BTreeSet<SegmentFile>,
 }
 
 /// How the segments up to and including the active one differ between two listings.
@@ -47,7 +47,7 @@ impl Listing {
         fs: &dyn FileSystem,
         dir: &Path,
         watch: Option<&DirWatch>,
-        known: &mut SortedMap<Offset, FileIdentity>,
+        known: &mut BTreeMap<Offset, FileIdentity>,
     ) -> Result<Option<Self>> {
         let mut taken = Self::default();
         let files = list_segment_files(fs, dir)?;
@@ -99,7 +99,7 @@ impl Listing {
         fs: &dyn FileSystem,
         dir: &Path,
         watch: Option<&DirWatch>,
-        known: &mut SortedMap<Offset, FileIdentity>,
+        known: &mut BTreeMap<Offset, FileIdentity>,
     ) -> Result<Option<Self>> {
         let mut before: Option<Self> = None;
         for _ in 0..LISTINGS_MAX {

@@ -27,6 +27,7 @@ mod reload;
 mod replay;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -48,7 +49,6 @@ use crate::io::{
     read_parsed,
 };
 use crate::segment::{IndexFiles, Scanned, Segment};
-use crate::sorted::SortedMap;
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs};
 
@@ -124,7 +124,7 @@ pub(super) struct Seen {
     /// The segment files.
     listing: Listing,
     /// The identities of the `.log` files for which the watch has reported no change since their last `stat`.
-    identities: SortedMap<Offset, FileIdentity>,
+    identities: BTreeMap<Offset, FileIdentity>,
     /// Whether the active segment has bytes after its last batch, such as zeros.
     has_tail: bool,
     /// The overlay file system on which the log was last loaded.
@@ -224,7 +224,7 @@ pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
         properties: FileVersion::MISSING,
         writers: load.writers,
         listed: Listed::NEVER,
-        identities: SortedMap::new(),
+        identities: BTreeMap::new(),
         has_tail: false,
         listing: load.listing,
         overlay: load.overlay,

@@ -1,9 +1,10 @@
 //! Closes the files that a read-only log no longer needs. An open file would keep its disk space after the *owner*, the
 //! process that writes the log, has deleted it.
 
+use std::collections::BTreeSet;
+
 use super::{Refreshed, Refresher, Seen};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
-use crate::sorted::SortedSet;
 
 impl Refresher {
     /// Closes the files that were opened while the log was loaded, except the `.log` and index files of segments that are still in use.
@@ -13,7 +14,7 @@ impl Refresher {
     pub(super) fn release_unused(&self, seen: &Seen) {
         let list = self.published.segments();
         let loaded = list.iter().filter(|segment| segment.is_in(&*seen.overlay));
-        let bases: SortedSet<_> = loaded.map(|segment| segment.base_offset()).collect();
+        let bases: BTreeSet<_> = loaded.map(|segment| segment.base_offset()).collect();
         seen.overlay.retain_base_files(|path| {
             let file = path.file_name().and_then(SegmentFile::parse);
             file.is_some_and(|file| {

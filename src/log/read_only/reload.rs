@@ -5,6 +5,7 @@
 //! segment files, and the *writer history* (`klog.writers`), which changes whenever the owner may reuse offsets. The next *refresh*, which
 //! applies the owner's changes, compares the files with them. A reload replaces the state in place, so handles to the log stay valid.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::lineage::{Ids, Writers};
@@ -18,7 +19,6 @@ use crate::log::load::{self, HighWatermark, LoadOptions, Loaded, Source};
 use crate::log::local::LogPlace;
 use crate::log::producer_log::Shutdown;
 use crate::segment::Scanned;
-use crate::sorted::SortedMap;
 use crate::types::Offset;
 
 /// A loaded log, with the state that later refreshes compare its files against.
@@ -40,7 +40,7 @@ pub(super) fn load(source: Source<'_>) -> Result<Load> {
         custody: Custody::ReadOnly,
         ..source.rules.clone()
     };
-    let list = || Listing::settled(&**source.fs, source.dir, None, &mut SortedMap::new());
+    let list = || Listing::settled(&**source.fs, source.dir, None, &mut BTreeMap::new());
     let mut attempts = 0;
     loop {
         attempts += 1;

@@ -12,7 +12,7 @@ mod resume;
 mod retention;
 mod truncate;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::dir::{Event, EventKind};
@@ -25,7 +25,6 @@ use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::remove_file_if_exists;
 use crate::io::sync::Mutex;
 use crate::segment::Segment;
-use crate::sorted::SortedSet;
 use crate::types::{Offset, TimestampMs};
 
 pub use replace::Shape;
@@ -44,7 +43,7 @@ pub(super) struct Remover {
     /// changes. It changes only under the flush lock.
     unfinished: Mutex<Option<Box<resume::Unfinished>>>,
     /// The base offsets that may have `.cleaned` files.
-    cleaned: Mutex<SortedSet<Offset>>,
+    cleaned: Mutex<BTreeSet<Offset>>,
     /// The state of the manifest, the file that lists the log's segments.
     manifest: once_cell::race::OnceBox<manifest::ManifestState>,
 }

@@ -11,6 +11,7 @@
 //! them. So in step 2, each of their renames is synced before the next. Otherwise a crash could delete a segment with a tombstone and keep
 //! an earlier one, and the record that the tombstone had deleted would return.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::manifest::Unlisted;
@@ -20,7 +21,6 @@ use crate::error::{ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::log::segments::{SegmentList, preallocation, segment_options};
 use crate::segment::{Segment, SegmentWriter, remove_files, rename_files};
-use crate::sorted::SortedSet;
 use crate::types::Offset;
 
 /// The log's truncation counter at the time when the cleaner listed the segments. A swap fails if it has changed, because the new
@@ -230,7 +230,7 @@ impl Remover {
     }
 
     fn rename_all(&self, Swap { new, old, end }: &Swap) -> Result<()> {
-        let old_bases: SortedSet<Offset> = old.iter().map(|old| old.base_offset()).collect();
+        let old_bases: BTreeSet<Offset> = old.iter().map(|old| old.base_offset()).collect();
         let is_old = |segment: &Segment| old_bases.contains(&segment.base_offset());
         for segment in old {
             // Startup would not remove a segment beyond the new ones, so its deletion must be durable and in order (see the module

@@ -11,7 +11,7 @@ mod missing;
 mod outcome;
 mod splice;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -34,7 +34,6 @@ use crate::format::manifest::Manifest;
 use crate::format::names::SegmentFileKind;
 use crate::io::FileSystem;
 use crate::segment::{Consumer, Corruption, Scanned, Segment, Step};
-use crate::sorted::{OrderBy, SortedMap};
 use crate::state::epochs::EpochCache;
 use crate::types::{LeaderEpoch, MAX_RELATIVE_OFFSET, Offset, ProducerId, TimestampMs};
 use outcome::Outcome;
@@ -43,7 +42,7 @@ use outcome::Outcome;
 #[derive(Debug, Default)]
 pub(crate) struct Salvage {
     /// The segments that change, by base offset.
-    pub(crate) rewrites: SortedMap<Offset, Rewrite>,
+    pub(crate) rewrites: BTreeMap<Offset, Rewrite>,
     /// One line of text for each corrupt range and each affected transaction.
     pub(crate) notes: Vec<String>,
     /// The number of offsets in corrupt ranges. Each held at most one record.
@@ -228,7 +227,7 @@ impl Planner<'_> {
             .clone()
             .without_zeros(segment.file(), lost.offsets.end)?;
         let markers = match LostMarkers::of(segment, &written)? {
-            LostMarkers::None => SortedMap::new(),
+            LostMarkers::None => BTreeMap::new(),
             // The range held exactly one marker, and its bytes could be reconstructed.
             LostMarkers::Restored(marker) => {
                 let offset = self.end_txn(&marker)?.base_offset;
@@ -265,7 +264,7 @@ impl Planner<'_> {
         index: usize,
         range: Range<u64>,
         offsets: Range<Offset>,
-        markers: SortedMap<Offset, Vec<u8>>,
+        markers: BTreeMap<Offset, Vec<u8>>,
     ) -> Result<()> {
         let mut bytes = Vec::new();
         let mut next = offsets.start;
@@ -286,12 +285,12 @@ impl Planner<'_> {
         &mut self,
         index: usize,
         lost: &Range<Offset>,
-    ) -> Result<SortedMap<Offset, Vec<u8>>> {
+    ) -> Result<BTreeMap<Offset, Vec<u8>>> {
         let segments = &self.segments[index..];
         let mut outcomes = outcome::of_each(self.fs, self.dir, segments, self.txns.open(), lost)?;
         // Proven aborts come first, because their markers have fixed offsets. The other markers take any lost offset that is free.
-        outcomes.order_by_key(|(_, outcome)| *outcome);
-        let mut markers = SortedMap::new();
+        outcomes.sort_by_key(|(_, outcome)| *outcome);
+        let mut markers = BTreeMap::new();
         let mut free = (lost.start.0..lost.end.0).map(Offset);
         for (txn, outcome) in outcomes {
             let offset = match outcome {

@@ -3,6 +3,7 @@
 //! Only the replacements are in memory. All other bytes are read from the old file, so even a dry run holds no segment in memory.
 //! The offset index is deleted before the file changes, so that the segment is recovered, and its indexes rebuilt, when the log is loaded.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -13,7 +14,6 @@ use crate::io::{
     sync_name,
 };
 use crate::segment::Segment;
-use crate::sorted::SortedMap;
 use crate::types::to_usize;
 
 /// The new content of a segment, readable as a [`File`].
@@ -22,14 +22,14 @@ pub(crate) struct Rewrite {
     pub(in crate::log) segment: Arc<Segment>,
     /// The replaced ranges, which do not overlap. The key is the start position in the old file, and the value has the end
     /// position and the new bytes.
-    edits: SortedMap<u64, (u64, Vec<u8>)>,
+    edits: BTreeMap<u64, (u64, Vec<u8>)>,
 }
 
 impl Rewrite {
     pub(super) fn new(segment: &Arc<Segment>) -> Self {
         Self {
             segment: Arc::clone(segment),
-            edits: SortedMap::new(),
+            edits: BTreeMap::new(),
         }
     }
 

@@ -5,6 +5,7 @@
 //! is that a log which is loaded without a producer snapshot shows only the remaining batches. With this rule, every process that opens
 //! the log or a copy of it computes the same offset, whether it has a snapshot or not.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -12,7 +13,6 @@ use crate::error::Result;
 use crate::log::published::Published;
 use crate::log::segments::SegmentList;
 use crate::segment::{BatchScan, Consumer, Step};
-use crate::sorted::SortedMap;
 use crate::state::producers::Producers;
 use crate::state::transactions::UnstableTxn;
 use crate::types::{Offset, ProducerId};
@@ -35,7 +35,7 @@ pub(super) struct PartlyDeleted {
     /// The log start offset at the last search.
     start: Offset,
     /// The search of each transaction, by the transaction's first offset.
-    searches: SortedMap<Offset, Search>,
+    searches: BTreeMap<Offset, Search>,
 }
 
 impl PartlyDeleted {
@@ -43,7 +43,7 @@ impl PartlyDeleted {
         Self {
             rebuilt_at,
             start: Offset::ZERO,
-            searches: SortedMap::new(),
+            searches: BTreeMap::new(),
         }
     }
 

@@ -12,7 +12,6 @@ use crate::error::Result;
 use crate::log::Log;
 use crate::manager::cleaning::Work;
 use crate::manager::dirs::LogDir;
-use crate::sorted::OrderBy;
 use crate::types::{TimestampMs, TopicPartition};
 
 /// A ranking serves one pass for this many logs.
@@ -71,7 +70,7 @@ impl Compaction {
         }
         let now = self.context.clock().monotonic();
         self.last_runs.lock().record_choice(max_ratio, now);
-        dirty.order_by(|a, b| b.1.total_cmp(&a.1));
+        dirty.sort_by(|a, b| b.1.total_cmp(&a.1));
         let mut ranked = dirty.iter().map(|(log, _)| *log);
         let backoff_ms = self.topics.config().broker.cleaner.backoff_ms;
         let following = ranked.clone().take(logs.len() / LOGS_PER_PASS).skip(1);

@@ -7,7 +7,7 @@
 //!
 //! A measurement reads the whole log. It is therefore repeated only after enough new records to make a difference, or after a long time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::for_space::unthrottled;
@@ -22,7 +22,6 @@ use crate::log::Log;
 use crate::manager::cleaning::Availability;
 use crate::manager::obstacles::COMPACTED_SLACK_BYTES;
 use crate::manager::{Pass, Task};
-use crate::sorted::SortedMap;
 use crate::types::{Offset, TopicPartition};
 
 /// The most bytes per millisecond that measurements read from one log, on average.
@@ -35,7 +34,7 @@ const BYTES_AT_CLOSE_MAX: u64 = 64 << 20;
 
 /// What the last pass or measurement has found in each log. Times are monotonic.
 pub(super) struct Measurements {
-    by_log: SortedMap<TopicPartition, Measurement>,
+    by_log: BTreeMap<TopicPartition, Measurement>,
     /// No log is measured before this time: at the start, so that a brief run reads nothing, and after a measurement that led to nothing.
     paused_until_ms: i64,
 }
@@ -43,7 +42,7 @@ pub(super) struct Measurements {
 impl Measurements {
     pub(super) fn starting_at(time_ms: i64) -> Self {
         Self {
-            by_log: SortedMap::new(),
+            by_log: BTreeMap::new(),
             paused_until_ms: time_ms,
         }
     }

@@ -1,6 +1,7 @@
 //! The recovery point, log start offset and high watermark checkpoints of a log directory. Implements manager.md 2.5,
 //! 7.1-7.4, 7.7, records.md 10, hard-cases.md HC20.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
@@ -16,7 +17,6 @@ use crate::log::{FindingKind, HighWatermark, LoadOptions, Log, Shutdown, Stored,
 use crate::manager::HighWatermarks;
 use crate::manager::registry::{Logs, Registry};
 use crate::manager::report::Report;
-use crate::sorted::SortedMap;
 use crate::types::{Offset, TopicPartition};
 
 /// The entries of the three [`Self::FILES`].
@@ -40,7 +40,7 @@ pub(in crate::manager) enum Limit {
 /// its list may lack one whose entries were written meanwhile.
 #[derive(Debug, Default)]
 pub(super) struct Listed {
-    logs: SortedMap<TopicPartition, Weak<Log>>,
+    logs: BTreeMap<TopicPartition, Weak<Log>>,
     replicas: ReplicaList,
     is_closed: bool,
 }

@@ -1,5 +1,7 @@
 //! The first dirty offsets in each directory's cleaner checkpoint. Implements cleaner.md 1.7-1.12, compatibility.md D84, D85.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -9,7 +11,6 @@ use crate::format::checkpoint::{self, Buffered, CLEANER_FILE, Offsets};
 use crate::io::{SMALL_FILE_BYTES_MAX, read_parsed, remove_file_if_exists};
 use crate::log::{Log, Urgency};
 use crate::manager::Access;
-use crate::sorted::SortedMap;
 use crate::types::{Offset, TopicPartition};
 
 impl Dirs {
@@ -150,14 +151,16 @@ impl Dirs {
 /// The entries of a directory. Its owner reads the file once, because no other process writes it. A malformed file is
 /// treated as empty, so its logs are dirty from their starts, and the next change rewrites it.
 fn cached<'c>(
-    cache: &'c mut SortedMap<PathBuf, Buffered>,
+    cache: &'c mut BTreeMap<PathBuf, Buffered>,
     dir: &LogDir,
 ) -> Result<&'c mut Buffered> {
-    cache.entry(dir.path.clone()).or_try_insert_with(|| {
-        let (fs, path) = (dir.context.fs(), dir.path.join(CLEANER_FILE));
-        let read = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)
-            .map_err(|e| dir.record_error(e))?;
-        let entries = read.and_then(Result::ok).unwrap_or_default();
-        Ok(Buffered::new(entries))
-    })
+    let new = match cache.entry(dir.path.clone()) {
+        Entry::Occupied(known) => return Ok(known.into_mut()),
+        Entry::Vacant(new) => new,
+    };
+    let (fs, path) = (dir.context.fs(), dir.path.join(CLEANER_FILE));
+    let read = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)
+        .map_err(|e| dir.record_error(e))?;
+    let entries = read.and_then(Result::ok).unwrap_or_default();
+    Ok(new.insert(Buffered::new(entries)))
 }

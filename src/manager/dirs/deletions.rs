@@ -5,6 +5,7 @@
 //! it if a move has left an entry there.
 
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
@@ -17,7 +18,6 @@ use crate::io::FileSystem;
 use crate::io::sync::Mutex;
 use crate::log::{Deleted, DirHealth, Log, group_files};
 use crate::manager::context::Context;
-use crate::sorted::SortedSet;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// The most indexes that one operation takes off the disk. Another process may be consuming whatever is freed.
@@ -126,8 +126,8 @@ impl Deletions {
     }
 
     /// The logs with synced records that a recovery point checkpoint lists, or `None` if the content of one is unknown.
-    fn listed_logs(&self, fs: &dyn FileSystem) -> Option<SortedSet<TopicPartition>> {
-        let mut listed = SortedSet::new();
+    fn listed_logs(&self, fs: &dyn FileSystem) -> Option<BTreeSet<TopicPartition>> {
+        let mut listed = BTreeSet::new();
         for dir in self.dirs.iter().filter(|dir| dir.check().is_ok()) {
             for (partition, point) in dir.stored_offsets(fs, RECOVERY_POINT_FILE).ok()?? {
                 if point > Offset::ZERO {
@@ -143,7 +143,7 @@ impl Deletions {
         &self,
         fs: &dyn FileSystem,
         deletion: &Deletion,
-        listed: Option<&SortedSet<TopicPartition>>,
+        listed: Option<&BTreeSet<TopicPartition>>,
     ) -> Result<bool> {
         let (health, path) = (&deletion.health, &deletion.path);
         // If the rename were lost, the log would return without some of its segments.

@@ -4,6 +4,7 @@
 //! lists it (`deletions.rs`). The checkpoints keep the entries of a lost log until the loss is accepted. A restored archive names such a log
 //! in `klog.incomplete` instead.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::read_incomplete;
@@ -19,7 +20,6 @@ use crate::format::{incomplete, marker, meta_properties, store_file};
 use crate::io::{
     FileSystem, SMALL_FILE_BYTES_MAX, create_dir_all, exists, read_parsed, replace_file,
 };
-use crate::sorted::SortedSet;
 use crate::types::{Offset, TopicPartition};
 
 /// A checkpoint can list hundreds of thousands of logs, which no report should name.
@@ -44,9 +44,9 @@ fn is_left_by_move(marked_name: &str) -> bool {
 #[derive(Default)]
 pub(crate) struct PresentLogs {
     /// The current and future logs of any directory.
-    logs: SortedSet<TopicPartition>,
+    logs: BTreeSet<TopicPartition>,
     /// The names of the deleted and stray logs, up to their ids.
-    marked: SortedSet<String>,
+    marked: BTreeSet<String>,
 }
 
 impl PresentLogs {
@@ -106,9 +106,9 @@ pub fn lost_logs(
     fs: &dyn FileSystem,
     dirs: &[PathBuf],
     dir: &Path,
-) -> Result<SortedSet<TopicPartition>> {
+) -> Result<BTreeSet<TopicPartition>> {
     let missing = missing_entries(fs, dirs, dir, false)?;
-    let mut lost: SortedSet<_> = missing.keys().cloned().collect();
+    let mut lost: BTreeSet<_> = missing.keys().cloned().collect();
     for name in read_incomplete(fs, dir)?.take_lost().names() {
         if !exists(fs, &dir.join(name))? {
             lost.extend(parse_topic_partition(name));

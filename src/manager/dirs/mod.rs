@@ -16,6 +16,7 @@ mod outdated;
 mod replica_list;
 mod siblings;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -40,7 +41,6 @@ use crate::io::{
 };
 use crate::log::verdict::Policy;
 use crate::log::{DirHealth, Event, EventKind, Log, LogPlace, Outcome, Shutdown, Urgency};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::TopicPartition;
 
 pub(crate) use case_folding::check_topic_case;
@@ -70,7 +70,7 @@ const LOCK_FILE: &str = ".lock";
 pub(super) struct Dirs {
     all: Vec<LogDir>,
     /// The cleaner checkpoints that have been read. Held while such a file is read, changed and written.
-    cleaner_offsets: Mutex<SortedMap<PathBuf, Buffered>>,
+    cleaner_offsets: Mutex<BTreeMap<PathBuf, Buffered>>,
     /// Held from the rename of a future log until it is unregistered. A closed one has no lock of its own.
     removing_future: Mutex<()>,
     store_files: StoreFiles,
@@ -262,7 +262,7 @@ impl LogDir {
     }
 
     /// It asks the real files, because a reader's overlay would show the same checkpoint again after the owner has replaced it.
-    pub(super) fn lost_logs(&self, dirs: &[PathBuf]) -> Result<SortedSet<TopicPartition>> {
+    pub(super) fn lost_logs(&self, dirs: &[PathBuf]) -> Result<BTreeSet<TopicPartition>> {
         lost_logs(self.context.fs(), dirs, &self.path)
     }
 

@@ -3,6 +3,8 @@
 //! A partition that exists in two directories cannot be served, and the records of one copy have to be given up. So a log is created
 //! only if no offline directory can hold it, and is neither moved nor deleted while another directory holds what its last move has left.
 
+use std::collections::BTreeSet;
+
 use super::{Dirs, LogDir};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{DirKind, classify_dir};
@@ -10,7 +12,6 @@ use crate::io::sync::Mutex;
 use crate::io::{FileSystem, exists};
 use crate::log::Log;
 use crate::manager::Role;
-use crate::sorted::SortedSet;
 use crate::types::TopicPartition;
 
 /// What the caller knows about a log that the manager does not have.
@@ -27,7 +28,7 @@ pub(crate) enum History {
 /// The partitions that a directory may hold although the manager has no log of them there: those that a failed creation, deletion or
 /// move has left, and those that startup has seen in a directory that it could not load.
 #[derive(Debug, Default)]
-pub(in crate::manager) struct Unserved(Mutex<SortedSet<TopicPartition>>);
+pub(in crate::manager) struct Unserved(Mutex<BTreeSet<TopicPartition>>);
 
 impl Unserved {
     /// Must precede a change that can leave the partition's directory behind.

@@ -1,10 +1,11 @@
 //! The [notes](crate::format::group_notes) in one partition of `__consumer_offsets`. The manager stores them without reading their values.
 
+use std::collections::BTreeMap;
+
 use crate::error::Result;
 use crate::format::builder::BatchBuilder;
 use crate::format::group_notes::{HEAD, Note};
 use crate::format::offset_commit::write_note_key;
-use crate::sorted::SortedMap;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// A group's position in a log, and its notes.
@@ -12,14 +13,14 @@ use crate::types::{Offset, TimestampMs, TopicPartition};
 pub(crate) struct Noted {
     pub(crate) position: Option<Offset>,
     /// Without the head if the latest commit was not written together with it.
-    pub(crate) notes: SortedMap<u32, Vec<u8>>,
+    pub(crate) notes: BTreeMap<u32, Vec<u8>>,
 }
 
 /// Each note has the offset of its record.
-type OfGroup = SortedMap<u32, (Offset, Vec<u8>)>;
+type OfGroup = BTreeMap<u32, (Offset, Vec<u8>)>;
 
 #[derive(Default)]
-pub(in crate::manager) struct Notes(SortedMap<TopicPartition, SortedMap<String, OfGroup>>);
+pub(in crate::manager) struct Notes(BTreeMap<TopicPartition, BTreeMap<String, OfGroup>>);
 
 impl Notes {
     fn of(
@@ -40,7 +41,7 @@ impl Notes {
         partition: &TopicPartition,
         group: &str,
         commit: Option<Offset>,
-    ) -> SortedMap<u32, Vec<u8>> {
+    ) -> BTreeMap<u32, Vec<u8>> {
         let valid = self
             .of(partition, group)
             .filter(|(number, (at, _))| **number != HEAD || commit == Some(*at + -1));

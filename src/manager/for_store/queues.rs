@@ -12,6 +12,7 @@
 //! 5. Under the lock of the committed offsets, the needed offsets are computed again. If they have not grown, the segments are
 //!    swapped.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
@@ -27,7 +28,6 @@ use crate::manager::context::Context;
 use crate::manager::dirs::Dirs;
 use crate::manager::groups::Groups;
 use crate::segment::Segment;
-use crate::sorted::SortedMap;
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, TopicPartition};
 
 /// What the files of a segment take besides its records, roughly.
@@ -102,7 +102,7 @@ struct Measured {
 }
 
 /// What is known about a segment, by base offset.
-type Known<T> = SortedMap<Offset, (Weak<Segment>, T)>;
+type Known<T> = BTreeMap<Offset, (Weak<Segment>, T)>;
 
 fn recall<T: Clone>(known: &Known<T>, segment: &Arc<Segment>) -> Option<T> {
     let (then, value) = known.get(&segment.base_offset())?;
@@ -119,7 +119,7 @@ struct Memory {
 
 pub(in crate::manager) struct Queues {
     /// A leaf lock.
-    memory: Mutex<SortedMap<TopicPartition, Memory>>,
+    memory: Mutex<BTreeMap<TopicPartition, Memory>>,
     context: Arc<Context>,
     dirs: Arc<Dirs>,
     cleaning: Arc<Cleaning>,

@@ -7,6 +7,7 @@
 //! So that no commit is missed, a move locks `klog.moving` before it copies the group files, and the consumer waits for that lock
 //! after each write. The owner never waits for a consumer. Retention syncs a group file before it deletes records.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,6 @@ use crate::io::sync::Mutex;
 use crate::io::{FileSystem, OpenMode, borrowing_reserve, exists};
 use crate::log::{Cursor, Log, SharedTruncations, WriteDurability, group_files};
 use crate::manager::dirs::has_moved;
-use crate::sorted::SortedMap;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// How long a claim waits for the lock. The owner holds it while it corrects the offset, and a killed consumer until it has exited.
@@ -32,7 +32,7 @@ const POLL: Duration = Duration::from_millis(5);
 /// How often a call starts again because the owner has moved or truncated the log meanwhile.
 const ATTEMPTS_MAX: usize = 20;
 
-type Claims = SortedMap<(TopicPartition, String), Arc<Mutex<Claim>>>;
+type Claims = BTreeMap<(TopicPartition, String), Arc<Mutex<Claim>>>;
 
 pub(super) struct Consumer {
     /// Unlike the manager's file system, this one can write.

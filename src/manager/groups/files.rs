@@ -3,6 +3,7 @@
 //! A commit in a file precedes the group's entry in `__consumer_offsets`, which is only its copy (`fold`). The exception is a
 //! later commit of a Kafka client or of klog 0.2.0, which know nothing of the file.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::position::Consumed;
@@ -12,12 +13,11 @@ use crate::format::group_file::{Content, FILE_BYTES, Slot};
 use crate::format::offset_commit::{Commit, Metadata};
 use crate::io::{FileSystem, OpenMode};
 use crate::log::{Log, group_files};
-use crate::sorted::SortedMap;
 use crate::types::{Offset, TopicPartition};
 
 pub(super) struct Files {
     fs: Arc<dyn FileSystem>,
-    seen: SortedMap<TopicPartition, SortedMap<String, Seen>>,
+    seen: BTreeMap<TopicPartition, BTreeMap<String, Seen>>,
 }
 
 /// A file as it was last read.
@@ -33,7 +33,7 @@ impl Files {
     pub(super) fn new(fs: &Arc<dyn FileSystem>) -> Self {
         Self {
             fs: Arc::clone(fs),
-            seen: SortedMap::new(),
+            seen: BTreeMap::new(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! One partition of `__consumer_offsets`, and the positions that replaying it yields.
 
 use std::cell::Cell;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Weak};
 
 use super::position::Consumed;
@@ -16,7 +16,6 @@ use crate::format::record::{Header, Record};
 use crate::log::{AppendContext, AppendOptions, ControlRecords, CursorOptions, Log};
 use crate::manager::for_store::notes::{self, Notes};
 use crate::manager::topics::BrokerOffsets;
-use crate::sorted::SortedMap;
 use crate::types::{Offset, ProducerId, TopicPartition};
 
 /// Marks the records that klog wrote. Brokers ignore headers in this topic.
@@ -68,7 +67,7 @@ pub(super) enum Change {
 }
 
 /// Entries by partition and group.
-pub(super) type Table = SortedMap<TopicPartition, SortedMap<String, Entry>>;
+pub(super) type Table = BTreeMap<TopicPartition, BTreeMap<String, Entry>>;
 
 #[derive(Default)]
 pub(super) struct Shard {
@@ -179,7 +178,7 @@ impl Shard {
                 self.table
                     .get(partition)
                     .into_iter()
-                    .flat_map(SortedMap::keys),
+                    .flat_map(BTreeMap::keys),
                 (ACTIVE, None),
             );
             let active: Vec<_> = groups

@@ -2,6 +2,7 @@
 //!
 //! The store is locked after the manager's locks and before those of a log.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::DerefMut;
 use std::sync::{Arc, Weak};
@@ -21,26 +22,25 @@ use crate::log::{Consumers, DirHealth, Log};
 use crate::manager::for_store::keeper::has_dead_letters;
 use crate::manager::for_store::notes::Noted;
 use crate::manager::topics::BrokerOffsets;
-use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 pub(super) struct Store {
     state: Mutex<State>,
     /// Offsets logs that were loaded or created since the state was last locked.
-    arrived: Mutex<SortedMap<i32, Weak<Log>>>,
+    arrived: Mutex<BTreeMap<i32, Weak<Log>>>,
 }
 
 pub(in crate::manager) struct State {
     broker: Option<BrokerOffsets>,
-    failed: SortedMap<i32, FailedShard>,
-    shards: SortedMap<i32, (Weak<Log>, Shard)>,
+    failed: BTreeMap<i32, FailedShard>,
+    shards: BTreeMap<i32, (Weak<Log>, Shard)>,
     /// The partition count that was inferred without metadata.
     inferred: Option<i32>,
     /// Why the partition count cannot be inferred: an offline directory may hold more partitions.
     partitions_unknown: Option<Error>,
     files: Files,
     /// The logs that this manager has created while the offsets log was, or may have been, offline.
-    created_without_offsets: SortedSet<TopicPartition>,
+    created_without_offsets: BTreeSet<TopicPartition>,
 }
 
 /// A partition of the offsets topic that failed to load.
@@ -66,12 +66,12 @@ impl Store {
     pub(super) fn new(fs: &Arc<dyn FileSystem>) -> Self {
         let state = State {
             broker: None,
-            failed: SortedMap::new(),
-            shards: SortedMap::new(),
+            failed: BTreeMap::new(),
+            shards: BTreeMap::new(),
             inferred: None,
             partitions_unknown: None,
             files: Files::new(fs),
-            created_without_offsets: SortedSet::new(),
+            created_without_offsets: BTreeSet::new(),
         };
         Self {
             state: Mutex::new(state),
@@ -230,7 +230,7 @@ impl State {
         for (log, shard) in self.shards() {
             shard.catch_up(&log)?;
             let number = log.partition().partition;
-            let mut groups = shard.table().values().flat_map(SortedMap::keys);
+            let mut groups = shard.table().values().flat_map(BTreeMap::keys);
             if number >= count || groups.any(|group| partition_for_group(group, count) != number) {
                 return Err(Error::new(
                     ErrorKind::InvalidPartitions,
@@ -430,7 +430,7 @@ impl State {
         {
             return Err(failed.error.clone());
         }
-        let (mut found, mut in_files) = (Vec::new(), SortedSet::new());
+        let (mut found, mut in_files) = (Vec::new(), BTreeSet::new());
         for (log, group) in files {
             if let Some((position, slot)) = self.file_position(log, group)? {
                 in_files.insert((log.partition(), group));
@@ -479,7 +479,7 @@ impl State {
                 }
             }
         }
-        found.order_by(|a, b| (&a.group, &a.partition).cmp(&(&b.group, &b.partition)));
+        found.sort_by(|a, b| (&a.group, &a.partition).cmp(&(&b.group, &b.partition)));
         Ok(found)
     }
 

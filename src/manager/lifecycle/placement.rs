@@ -1,7 +1,5 @@
 //! Which directory a new log is made in. Implements manager.md 3.3.
 
-use crate::sorted::OrderBy;
-
 /// What counts of a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Candidate {
@@ -27,7 +25,7 @@ pub(super) fn by_preference(candidates: &[Candidate]) -> Vec<usize> {
     if open.is_empty() {
         return live().map(|(at, _)| at).take(1).collect();
     }
-    open.order_by_key(|(_, candidate)| candidate.logs);
+    open.sort_by_key(|(_, candidate)| candidate.logs);
     open.into_iter().map(|(at, _)| at).collect()
 }
 

@@ -3,6 +3,7 @@
 //! No lock is taken and nothing is written: the file system of a read-only manager rejects every change. The repairs that
 //! loading a log would make are held in memory ([`Log::follow`]).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +21,6 @@ use crate::manager::Role;
 use crate::manager::context::Context;
 use crate::manager::dirs::{Checkpoints, Dirs, LogDir};
 use crate::manager::registry::contains;
-use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::types::{TimestampMs, TopicPartition};
 
 /// The version of a log directory, its expiry, and the version of the registry.
@@ -32,7 +32,7 @@ pub(super) struct Refresher {
     /// The wall time at which producers were last expired.
     expired_at: Mutex<TimestampMs>,
     /// For each directory, the state in which its last listing found no new log.
-    searched: Mutex<SortedMap<PathBuf, SearchState>>,
+    searched: Mutex<BTreeMap<PathBuf, SearchState>>,
 }
 
 impl Refresher {
@@ -222,7 +222,7 @@ impl Lifecycle {
             return first;
         }
         // A new partition may have newer settings than the known ones, which may even be those of a deleted topic.
-        let topics: SortedSet<_> = found.iter().map(|log| &log.partition.topic).collect();
+        let topics: BTreeSet<_> = found.iter().map(|log| &log.partition.topic).collect();
         let mut logs = self.registry.logs();
         logs.retain(|log| topics.contains(&log.partition().topic));
         for log in &logs {
@@ -314,7 +314,7 @@ impl Lifecycle {
                 });
             }
         }
-        found.order_by(|a, b| a.path.cmp(&b.path));
+        found.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(found)
     }
 

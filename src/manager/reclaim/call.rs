@@ -1,5 +1,6 @@
 //! One call for space: the bound that it has met, the logs that may give up space for it, and when it has enough.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::plan::Step;
@@ -8,7 +9,6 @@ use crate::error::Error;
 use crate::io::{Bound, Budget, Request, Usage};
 use crate::log::{Log, Losses, Need};
 use crate::manager::dirs::LogDir;
-use crate::sorted::SortedMap;
 use crate::types::TopicPartition;
 
 /// A write that does not fit under the limit of a store's topic.
@@ -64,8 +64,8 @@ pub(super) struct Call<'a> {
     pub(super) has_tried_futures: bool,
     /// False once a split has found the disk full, and the write can no longer be refused. Ordinary segments are then deleted whole.
     pub(super) may_split: bool,
-    pub(super) idle_steps: SortedMap<TopicPartition, u32>,
-    pub(super) failures: SortedMap<TopicPartition, Error>,
+    pub(super) idle_steps: BTreeMap<TopicPartition, u32>,
+    pub(super) failures: BTreeMap<TopicPartition, Error>,
 }
 
 impl<'a> Call<'a> {
@@ -77,8 +77,8 @@ impl<'a> Call<'a> {
             has_acted: false,
             has_tried_futures: false,
             may_split: true,
-            idle_steps: SortedMap::new(),
-            failures: SortedMap::new(),
+            idle_steps: BTreeMap::new(),
+            failures: BTreeMap::new(),
         }
     }
 

@@ -1,11 +1,11 @@
 //! What earlier plans have learned about each log, so that no step is repeated in vain.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
 use super::tombstones::Counted;
 use crate::error::Result;
 use crate::log::Log;
-use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// Producers expire, and their empty batches with them, so even an unchanged log is compacted again after this time.
@@ -13,7 +13,7 @@ const SETTLED_MS_MAX: i64 = 3_600_000;
 
 #[derive(Default)]
 pub(super) struct Memory {
-    logs: SortedMap<TopicPartition, LogMemory>,
+    logs: BTreeMap<TopicPartition, LogMemory>,
     /// The bytes that were appended to all logs.
     appended: u64,
     /// Whether spent records had to be split off. Until then queues keep large segments, which have the fewest index files.
@@ -27,7 +27,7 @@ pub(super) struct LogMemory {
     /// Its own appended bytes, and those of all logs when that number last changed.
     appended: (u64, u64),
     /// The segments that cannot be split.
-    corrupt: SortedSet<Offset>,
+    corrupt: BTreeSet<Offset>,
     /// Until this time, compacting a segment up to a position would free less than its split takes.
     live_below: Option<(TimestampMs, (Offset, u64))>,
     /// Its cleanable bytes after the last pass.

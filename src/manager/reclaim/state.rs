@@ -1,6 +1,7 @@
 //! What the planner knows about the logs, and how it explains a refusal.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::format::names::QUARANTINE_DIR;
@@ -8,7 +9,6 @@ use crate::log::Slack;
 use crate::manager::cleaning::Availability;
 use crate::manager::for_store::keeper::StoreKeeper;
 use crate::manager::for_store::queues::Sparse;
-use crate::sorted::{OrderBy, SortedMap};
 use crate::types::{Offset, TopicPartition};
 
 #[derive(Debug)]
@@ -178,7 +178,7 @@ impl State {
 
     /// Names the largest holders of the `taken` bytes, each with its remedy.
     pub(super) fn explain(&self, taken: u64, more: &str) -> String {
-        let mut topics = SortedMap::new();
+        let mut topics = BTreeMap::new();
         for log in &self.logs {
             let (bytes, largest) = topics.entry(&log.partition.topic).or_insert((0, log));
             *bytes += log.bytes();
@@ -192,7 +192,7 @@ impl State {
             .map(|(bytes, log)| (bytes, Some(log)))
             .chain([(rest, None)])
             .collect();
-        holders.order_by_key(|(bytes, _)| Reverse(*bytes));
+        holders.sort_by_key(|(bytes, _)| Reverse(*bytes));
         // Records are easier to remove than the other files, so a smaller topic is named beside those.
         let least = holders[0].0 / if holders[0].1.is_some() { 2 } else { 4 };
         let named = holders.iter().take(2).filter(|(bytes, _)| *bytes >= least);

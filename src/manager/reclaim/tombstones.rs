@@ -3,6 +3,7 @@
 //! Only tombstones free a table's values, so nothing but earlier tombstones may keep them out. Those expire. In a directory
 //! that exceeds its limit, not even they keep out a tombstone that deletes a value.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::memory::Memory;
@@ -14,7 +15,6 @@ use crate::io::Usage;
 use crate::log::{CursorOptions, Log};
 use crate::manager::dirs::LogDir;
 use crate::manager::registry::Registry;
-use crate::sorted::SortedMap;
 use crate::types::Offset;
 
 /// The bytes of a log's tombstones, when it had this end and size.
@@ -53,7 +53,7 @@ pub(super) fn check_for_deleted_value(
 /// Whether the latest record of a key in `batch` has a value.
 fn deletes_value(log: &Arc<Log>, batch: &[u8]) -> Result<bool> {
     let (batch, mut decoder) = (Batch::new(batch)?, RecordDecoder::new());
-    let mut has_value = SortedMap::new();
+    let mut has_value = BTreeMap::new();
     decoder.begin(&batch)?;
     while let Some(record) = decoder.next(&batch)? {
         has_value.extend(record.key.map(|key| (key.to_vec(), false)));

@@ -1,5 +1,6 @@
 //! Recognises a write that no deletion of records can make fit, so that nobody waits for it.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::state::{LogState, State};
@@ -10,7 +11,6 @@ use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::Budget;
 use crate::log::Need;
 use crate::manager::dirs::LogDir;
-use crate::sorted::SortedMap;
 
 /// Fails with RECORD_LIST_TOO_LARGE if a large write would not fit in `dir` even if its logs had no records.
 pub(super) fn check(dir: &LogDir, state: &State, need: &Need<'_>) -> Result<()> {
@@ -22,7 +22,7 @@ pub(super) fn check(dir: &LogDir, state: &State, need: &Need<'_>) -> Result<()> 
         return Ok(());
     };
     let path_of = |log: &LogState| dir.partition_path(&log.partition);
-    let logs: SortedMap<_, _> = state.logs.iter().map(|log| (path_of(log), log)).collect();
+    let logs: BTreeMap<_, _> = state.logs.iter().map(|log| (path_of(log), log)).collect();
     let lasting = |path: &Path| {
         let parent = path.parent()?;
         if parent == dir.path() {

@@ -31,7 +31,6 @@ use super::registry::{Registry, for_each};
 use crate::config::LogConfig;
 use crate::error::Result;
 use crate::log::{Deleted, Log, Urgency};
-use crate::sorted::OrderBy;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 pub(super) use truncate::PartialBatch;
@@ -178,7 +177,7 @@ impl Retention {
             let outcome = self.finish(log, &config, Ok(true), &checkpointed);
             outcomes.push((index, log, outcome));
         }
-        outcomes.order_by_key(|(index, ..)| *index);
+        outcomes.sort_by_key(|(index, ..)| *index);
         let without_index = |(_, log, outcome)| (log, outcome);
         outcomes.into_iter().map(without_index).collect()
     }

@@ -1,7 +1,7 @@
 //! Decides which logs startup loads, and with which configuration. Sets aside partitions that exist twice. Implements
 //! manager.md 2.3, 2.6, 2.8, 10.7.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
@@ -19,7 +19,6 @@ use crate::manager::registry::Registry;
 use crate::manager::report::{Report, log_in};
 use crate::manager::topics::{BrokerView, REPLAYED_MAX, StoredTopics, unmanaged_warning};
 use crate::manager::{Access, HighWatermarks, ManagerOptions, OpenProgress, Role};
-use crate::sorted::{OrderBy, SortedMap};
 use crate::types::TopicPartition;
 
 /// A log to be loaded.
@@ -79,7 +78,7 @@ impl Plan<'_> {
                 DirKind::Stray | DirKind::ClusterMetadata | DirKind::Other => {}
             }
         }
-        found.order();
+        found.sort();
         for (_, partition, _) in found.iter().filter(|(_, log, _)| !can_name(&log.topic)) {
             let text = "its name has white space, so no checkpoint covers it; rename it, or move it out of the log directory";
             report.add(
@@ -217,7 +216,7 @@ pub(super) fn without_duplicates(
     registry: &Registry,
     report: &mut Report,
 ) -> Vec<Job> {
-    let mut by_partition: SortedMap<(TopicPartition, Role), Vec<Job>> = SortedMap::new();
+    let mut by_partition: BTreeMap<(TopicPartition, Role), Vec<Job>> = BTreeMap::new();
     for job in jobs {
         let key = (job.partition.clone(), job.role);
         by_partition.entry(key).or_default().push(job);

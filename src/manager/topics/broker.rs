@@ -13,7 +13,6 @@ use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::format::{meta_properties, partition_metadata};
 use crate::io::{FileSystem, exists, read_file};
-use crate::sorted::OrderBy;
 use crate::types::TopicPartition;
 
 /// What a broker's metadata says about `__consumer_offsets`.
@@ -134,7 +133,7 @@ impl BrokerView {
             let hosted = metadata.hosted.get(id).into_iter().flatten();
             found.extend(hosted.map(|index| TopicPartition::new(topic.as_str(), *index)));
         }
-        found.order();
+        found.sort();
         found
     }
 

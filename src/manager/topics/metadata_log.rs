@@ -12,7 +12,6 @@ use crate::format::decoder::RecordDecoder;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::{FileSystem, OpenMode};
 use crate::segment::{BatchReader, Consumer, Step};
-use crate::sorted::OrderBy;
 use crate::types::{Offset, TopicPartition};
 
 /// KRaft's limit for one batch.
@@ -58,7 +57,7 @@ pub(super) fn read_into(
         .filter_map(|name| SegmentFile::parse(name))
         .collect();
     files.retain(|file| file.state == FileState::Live);
-    files.order();
+    files.sort();
     let segments: Vec<_> = files
         .iter()
         .filter(|file| file.kind == SegmentFileKind::Log)

@@ -6,6 +6,7 @@ mod reconfigure;
 mod replicas;
 mod stored;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -24,7 +25,6 @@ use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::io::sync::Mutex;
 use crate::log::{Event, EventKind, FindingKind, Log};
-use crate::sorted::SortedSet;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 pub(super) use broker::BrokerOffsets;
@@ -57,7 +57,7 @@ pub(super) struct Topics {
 #[derive(Default)]
 struct Warned {
     /// Those about existing topics, as topic and text.
-    texts: SortedSet<(String, String)>,
+    texts: BTreeSet<(String, String)>,
     /// Their number, including those about deleted topics.
     total: usize,
 }

@@ -3,6 +3,7 @@
 //! A log reads its configuration at each use, or when its next segment starts (config.md 5.11). A log that is created or
 //! loaded during a change gets the new configuration too: either it is already registered, or it reads the new one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{StoredTopics, Topics};
@@ -13,7 +14,6 @@ use crate::log::Log;
 use crate::manager::Access;
 use crate::manager::dirs::LogDir;
 use crate::manager::registry::Logs;
-use crate::sorted::SortedSet;
 use crate::types::TopicPartition;
 
 impl Topics {
@@ -172,7 +172,7 @@ impl Topics {
         let changed = logs
             .iter()
             .filter(|log| log.take_properties_change() && !is_current(log));
-        let names: SortedSet<&str> = changed.map(|log| &*log.partition().topic).collect();
+        let names: BTreeSet<&str> = changed.map(|log| &*log.partition().topic).collect();
         if names.is_empty() {
             return Ok(());
         }
@@ -195,8 +195,8 @@ impl Topics {
     /// Ensures that a partition other than the `deleted` ones stores each topic's latest settings. A deletion frees space, so
     /// it proceeds without space or descriptors, and the next flush tries again.
     pub(crate) fn store_outside(&self, deleted: &[TopicPartition]) -> Result<()> {
-        let deleted: SortedSet<_> = deleted.iter().collect();
-        let names: SortedSet<_> = deleted.iter().map(|partition| &partition.topic).collect();
+        let deleted: BTreeSet<_> = deleted.iter().collect();
+        let names: BTreeSet<_> = deleted.iter().map(|partition| &partition.topic).collect();
         let logs = self.registry.read();
         for topic in names {
             // From the last one, so that deleting partitions in order syncs once.

@@ -3,7 +3,7 @@
 //! Each partition holds a full copy, so the configuration moves, is copied and is deleted with the logs. A crash can
 //! interrupt a change between two partitions: the highest revision wins, and the other files are then rewritten.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -17,7 +17,6 @@ use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::io::FileSystem;
 use crate::log::PropertiesFile;
-use crate::sorted::SortedMap;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// The random id of the log in `partition_dir`, or `None` if klog did not create the log.
@@ -48,7 +47,7 @@ pub(super) struct Topic {
     has_conflict: bool,
     /// Whether this program has opened one of its logs.
     pub(super) is_opened: bool,
-    members: SortedMap<i32, Member>,
+    members: BTreeMap<i32, Member>,
     /// The last configuration resolved, which partitions share.
     shared: Option<Arc<LogConfig>>,
 }

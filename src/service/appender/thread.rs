@@ -1,6 +1,7 @@
 //! A thread that appends what appenders hold when nobody waits for it. One does for all appenders of a manager: with callers
 //! that wait it has nothing to do, since those append themselves.
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -10,7 +11,6 @@ use super::Core;
 use crate::error::Result;
 use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline, thread};
-use crate::sorted::SortedMap;
 
 /// The thread. It ends when this is stopped or dropped; what is not appended by then waits for who waits for it.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Calls {
     count: u64,
-    waiting: SortedMap<(Deadline, u64), Weak<Core>>,
+    waiting: BTreeMap<(Deadline, u64), Weak<Core>>,
 }
 
 impl AppenderThread {

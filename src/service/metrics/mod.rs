@@ -8,13 +8,13 @@ mod samples;
 mod table;
 mod text;
 
+use std::collections::BTreeMap;
 use std::ffi::CStr;
 use std::sync::Arc;
 
 use crate::error::Result;
 use crate::log::{FlushStats, Log, LogCounts};
 use crate::manager::{CleanerGauges, DirStats, Manager, Snapshot, Uncleanable};
-use crate::sorted::SortedMap;
 use crate::types::TopicPartition;
 
 pub use samples::Sample;
@@ -125,7 +125,7 @@ impl Metric {
 struct View {
     stats: Snapshot,
     cleaner: CleanerGauges,
-    lags: SortedMap<(TopicPartition, String), u64>,
+    lags: BTreeMap<(TopicPartition, String), u64>,
 }
 
 impl View {
@@ -142,8 +142,8 @@ impl View {
 }
 
 /// The lag of every group, or none if the committed offsets cannot be read.
-fn lags(manager: &Manager) -> SortedMap<(TopicPartition, String), u64> {
-    let mut lags = SortedMap::new();
+fn lags(manager: &Manager) -> BTreeMap<(TopicPartition, String), u64> {
+    let mut lags = BTreeMap::new();
     let Ok(positions) = manager.group_offsets(None) else {
         return lags;
     };

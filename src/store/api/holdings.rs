@@ -3,13 +3,12 @@
 //! A disk failure can lose answers that were not synced yet. The next owner would leave their records with the worker for as long
 //! as that lives, so the worker tells each new owner which records it still holds. That is unnecessary with a time limit.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use crate::format::group_notes::MemberId;
 use crate::io::Stopwatch;
 use crate::io::sync::Mutex;
-use crate::sorted::SortedMap;
 use crate::store::{Delivery, Retries, Token};
 use crate::types::Offset;
 
@@ -53,7 +52,7 @@ impl Drop for Answering<'_> {
 #[derive(Debug)]
 struct State {
     /// By log index and offset.
-    records: SortedMap<(u32, Offset), Held>,
+    records: BTreeMap<(u32, Offset), Held>,
     /// Unanswered attempts whose record the worker has received again, oldest first. Their handlers may still be running.
     superseded: VecDeque<((u32, Offset), Held)>,
     /// The attempts for which a write has waited for space, until the owner has accepted their answer. Oldest first.
@@ -65,7 +64,7 @@ struct State {
 impl Holdings {
     pub(super) fn new(link: u64, policy: &Retries) -> Self {
         let state = State {
-            records: SortedMap::new(),
+            records: BTreeMap::new(),
             superseded: VecDeque::new(),
             waited: VecDeque::new(),
             told: Some(link),

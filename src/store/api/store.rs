@@ -17,7 +17,6 @@ use crate::format::group_notes::MemberId;
 use crate::io::{Deadline, RealFs, SystemClock, absolute};
 use crate::long_call::Job;
 use crate::service::Patience;
-use crate::sorted::OrderBy;
 use crate::store::node::{Attempt, Node, Sockets};
 use crate::store::owner::Host;
 use crate::store::protocol::{Call, Reply, Request, SPACE, Sender, unexpected_reply};
@@ -222,7 +221,7 @@ impl Store {
                 token.serial,
             )
         };
-        tokens.order_by_key(|token| (run_of(token), token.offset));
+        tokens.sort_by_key(|token| (run_of(token), token.offset));
         let mut outcome = Ok(());
         for run in tokens.chunk_by(|a, b| run_of(a) == run_of(b)) {
             let member = self.node().member(run[0].member)?;

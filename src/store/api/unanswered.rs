@@ -3,11 +3,11 @@
 //! A runtime that makes its calls on a pool of threads handles a job while the thread that received it receives the next. So the
 //! subscription keeps the record too.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use crate::io::sync::Mutex;
-use crate::sorted::SortedMap;
 use crate::store::Token;
 
 /// What the pointers of one record refer to.
@@ -18,7 +18,7 @@ pub(super) struct Unanswered(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    records: SortedMap<Attempt, Kept>,
+    records: BTreeMap<Attempt, Kept>,
     bytes: usize,
 }
 

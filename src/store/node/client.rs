@@ -3,6 +3,7 @@
 //! One waiting call at a time reads the replies, so a single caller needs no other thread. Between calls a thread of the link reads,
 //! but only while a wake-up is expected. Otherwise it just watches for the end of the connection, and no reply wakes it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
@@ -15,7 +16,6 @@ use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::socket::{EagerPoll, Interest, Socket, poll};
 use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline, EventFd, Holder, thread};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::{Host, Peer};
 use crate::store::protocol::wire::{Wire, decode, first_number, frame};
 use crate::store::protocol::{
@@ -39,7 +39,7 @@ pub(super) struct Client {
 
 struct Calls {
     last_number: u64,
-    waiting: SortedMap<u64, Waiting>,
+    waiting: BTreeMap<u64, Waiting>,
     /// Whether it takes no more calls.
     has_ended: bool,
     /// Whether the end of the connection was read.
@@ -47,7 +47,7 @@ struct Calls {
     /// `None` while a thread reads.
     receiver: Option<Receiver>,
     /// The topics, and the space, for which the owner has promised a wake-up.
-    awaited: SortedSet<String>,
+    awaited: BTreeSet<String>,
     /// Until when other frames may arrive between calls: a transaction's turn, or the reply to an abandoned call.
     listens_until: Deadline,
     is_listener_reading: bool,
@@ -156,7 +156,7 @@ impl Client {
             writing: Mutex::default(),
             calls: Mutex::new(Calls {
                 last_number: 0,
-                waiting: SortedMap::new(),
+                waiting: BTreeMap::new(),
                 has_ended: false,
                 is_drained: false,
                 receiver: Some(Receiver {
@@ -164,7 +164,7 @@ impl Client {
                     chunk,
                     eager: EagerPoll::default(),
                 }),
-                awaited: SortedSet::new(),
+                awaited: BTreeSet::new(),
                 listens_until: Deadline::AT_ONCE,
                 is_listener_reading: false,
             }),

@@ -1,6 +1,6 @@
 //! What reaches a handle unasked: wake-ups for its waiting calls, and warnings.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::os::fd::RawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -13,7 +13,6 @@ use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline, EventFd, Heard};
 use crate::log::escape;
 use crate::service::{Ending, Look, Patience, Sleepers, WaitLine, wait_for};
-use crate::sorted::SortedMap;
 use crate::store::StoreOptions;
 use crate::store::owner::Peer;
 use crate::store::protocol::{REPLACED, SKIPPED, SPACE, TURN, WARNING, key_wait_of, turn_channel};
@@ -40,7 +39,7 @@ pub(in crate::store) struct Inbox {
     on_warning: Option<fn(&str)>,
     /// Counts all wake-ups, so that a call notices one that came during its attempt.
     pub(super) wakes: Bell,
-    channels: Mutex<SortedMap<String, Arc<Channel>>>,
+    channels: Mutex<BTreeMap<String, Arc<Channel>>>,
     pub(super) key_waits: OpenWaits,
     events: Option<Events>,
     stalled_at: Mutex<Option<Deadline>>,

@@ -3,6 +3,7 @@
 //! The owner keeps a wait until a record wakes it, or the connection ends. If a wait ends in another way, the handle's thread reports
 //! that, so that a timeout or a cancellation never waits for the owner.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
@@ -12,7 +13,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::io::Bell;
 use crate::io::sync::Mutex;
 use crate::service::{Look, Patience, Sleepers, wait_for};
-use crate::sorted::SortedMap;
 use crate::store::Delivery;
 use crate::store::protocol::{Call, KeyWait, Reply, Request, View, unexpected_reply};
 use crate::types::Offset;
@@ -26,9 +26,9 @@ pub(super) struct OpenWaits(Mutex<State>);
 #[derive(Default)]
 struct State {
     last_number: u64,
-    open: SortedMap<u64, Arc<Wait>>,
+    open: BTreeMap<u64, Arc<Wait>>,
     /// The numbers of the waits that have an id.
-    by_id: SortedMap<u64, u64>,
+    by_id: BTreeMap<u64, u64>,
     /// The numbers of the ended waits that the owner may still have.
     ended: Vec<u64>,
 }

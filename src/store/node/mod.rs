@@ -17,6 +17,7 @@ pub(super) mod sim;
 mod throttle;
 mod unsynced;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
@@ -34,7 +35,6 @@ use crate::io::sync::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 use crate::io::{Deadline, FileSystem, Holder, Stopwatch, WatchedFs, changes, modes, thread};
 use crate::manager::read_stored_limit;
 use crate::service::Patience;
-use crate::sorted::SortedMap;
 
 pub(super) use election::{Election, Vote};
 pub(super) use inbox::{Attempt, Inbox};
@@ -66,7 +66,7 @@ pub(super) struct Node {
     links: AtomicU64,
     /// Held while the link is replaced.
     election: Mutex<Election>,
-    members: Mutex<SortedMap<u32, Weak<Member>>>,
+    members: Mutex<BTreeMap<u32, Weak<Member>>>,
     /// Whether the handle has begun to close. A subscription that opens from then on would never leave its group.
     is_closing: AtomicBool,
     /// Held shared while a subscription leaves its group.

@@ -3,6 +3,7 @@
 //! It also ties the handle to its directory. A restore puts other files at the same paths, and none of them is this file.
 //! A restore that deletes nothing leaves this file, but replaces `klog.store`. Only the owner can tell that from its own change.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,7 +14,6 @@ use crate::io::{
     Clock, File, FileIdentity, FileLock, FileOperation, FileSystem, FileWatch, OpenMode,
     borrowing_reserve,
 };
-use crate::sorted::SortedMap;
 use crate::store::protocol::Ticket;
 use crate::types::TimestampMs;
 
@@ -57,7 +57,7 @@ struct Held {
 struct Places {
     last_id: u64,
     /// From start to end.
-    taken: SortedMap<u64, u64>,
+    taken: BTreeMap<u64, u64>,
 }
 
 /// A place for a receipt, which is free again once this is dropped.

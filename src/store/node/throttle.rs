@@ -1,15 +1,15 @@
 //! Bounds the rate of the warnings about jobs. Each kind has its own bound, so that many failed attempts hide no dead letter.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::io::Deadline;
-use crate::sorted::SortedMap;
 
 const PERIOD: Duration = Duration::from_secs(10);
 const WARNINGS_PER_PERIOD: u64 = 10;
 
 #[derive(Default)]
-pub(super) struct Throttle(SortedMap<String, Period>);
+pub(super) struct Throttle(BTreeMap<String, Period>);
 
 struct Period {
     end: Deadline,

@@ -4,14 +4,15 @@
 //! So a timer cannot fire and be cancelled at once, for example. One lock for all would do that too, but writes of different names could
 //! not share a sync.
 
+use std::collections::BTreeSet;
+
 use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline};
 use crate::log::lock_order::{Held, Level};
-use crate::sorted::SortedSet;
 
 #[derive(Default)]
 pub(crate) struct Claims<H> {
-    taken: Mutex<SortedSet<H>>,
+    taken: Mutex<BTreeSet<H>>,
     /// Rings when a claim ends.
     released: Bell,
 }
@@ -19,7 +20,7 @@ pub(crate) struct Claims<H> {
 /// While it exists, nobody else has these names.
 pub(crate) struct Claim<'a, H: Ord> {
     claims: &'a Claims<H>,
-    hashes: SortedSet<H>,
+    hashes: BTreeSet<H>,
     _order: Held,
 }
 
@@ -30,7 +31,7 @@ impl<H: Ord + Copy> Claims<H> {
     }
 
     /// Claims all these names once they are free. The caller holds none while it waits, so two writes cannot wait for each other.
-    pub(crate) fn all(&self, hashes: SortedSet<H>) -> Claim<'_, H> {
+    pub(crate) fn all(&self, hashes: BTreeSet<H>) -> Claim<'_, H> {
         loop {
             let heard = self.released.listen();
             let mut taken = self.taken.lock();

@@ -6,13 +6,13 @@
 //! The intent of a write is a range of offsets and the id of the log's *writer*. Each owner appends under a new id, so the log's
 //! history tells whose records are there, even after those were deleted. A topic's `instance` tells it from a later one of its name.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::partitioner::partition_for_key;
 use crate::format::timer;
 use crate::format::writer_history::WrittenBy;
-use crate::sorted::SortedMap;
 use crate::store::owner::context::Context;
 use crate::store::owner::groups::Groups;
 use crate::store::owner::queue::{Requeued, TokenState, backlog_start};
@@ -222,7 +222,7 @@ fn add_positions(
     absorbed: &[usize],
 ) -> Result<()> {
     let firsts = sent.appended.iter();
-    let mut next: SortedMap<i32, Offset> = firsts.map(|all| (all.partition, all.first)).collect();
+    let mut next: BTreeMap<i32, Offset> = firsts.map(|all| (all.partition, all.first)).collect();
     for record in records {
         if absorbed.binary_search(&positions.len()).is_ok() {
             positions.push(Position::NONE);

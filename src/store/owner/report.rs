@@ -3,6 +3,7 @@
 //! A group either reads in order and has only committed offsets, or has workers and a state for each unfinished record, a *job*.
 //! Workers read from *sources*: the topic's partitions, and the group's dead-letter queue, whose records are *letters*.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,7 +13,6 @@ use crate::format::group_notes::{MemberId, Phase};
 use crate::format::timer;
 use crate::log::Log;
 use crate::manager::{GroupOffset, read_stored_limit};
-use crate::sorted::{OrderBy, SortedSet};
 use crate::store::owner::context::Context;
 use crate::store::owner::fullness::Fullness;
 use crate::store::owner::groups::{Group, GroupHandle, Groups, Mode};
@@ -73,7 +73,7 @@ impl Reports {
         // A failure here, like any of one topic, is shown with the topics. The status is needed most when something is broken.
         let mut offsets = self.context.manager().group_offsets(None);
         if let Ok(offsets) = &mut offsets {
-            offsets.order_by(|a, b| a.partition.topic.cmp(&b.partition.topic));
+            offsets.sort_by(|a, b| a.partition.topic.cmp(&b.partition.topic));
         }
         let mut topics = Vec::new();
         for name in self.catalog.names() {
@@ -96,7 +96,7 @@ impl Reports {
                 error: Some(error.to_string()),
                 ..TopicStatus::default()
             });
-            topics.order_by(|a, b| a.name.cmp(&b.name));
+            topics.sort_by(|a, b| a.name.cmp(&b.name));
             Vec::new()
         });
         let timer_bytes: u64 = timers.iter().map(|log| log.size_bytes()).sum();
@@ -162,7 +162,7 @@ impl Reports {
         let committed = offsets[first..]
             .iter()
             .take_while(|at| *at.partition.topic == *topic.name());
-        let names: SortedSet<_> = committed
+        let names: BTreeSet<_> = committed
             .map(|at| &at.group)
             .chain(&config.retention_groups)
             .collect();
@@ -225,7 +225,7 @@ impl Reports {
     }
 
     /// Adds the jobs in the partitions, and the dead letters that were put back.
-    fn add_jobs(&self, status: &mut GroupStatus, queue: &WorkQueue, members: &SortedSet<MemberId>) {
+    fn add_jobs(&self, status: &mut GroupStatus, queue: &WorkQueue, members: &BTreeSet<MemberId>) {
         for source in queue.jobs().sources() {
             let log = queue.log(source);
             let lag = queue.dead().lag_of(source);

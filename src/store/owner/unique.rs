@@ -15,13 +15,13 @@
 //! | An I/O error loses the absorbing record | Only a deferred send accepts an unsynced one, and its handle tracks that record like its own |
 //! | A member in order has read the record ahead | Its group remembers how far it has delivered. A new owner learns that from the next fetch |
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::WriteDurability;
-use crate::sorted::SortedSet;
 use crate::store::Message;
 use crate::store::owner::claims::{Claim, Claims};
 use crate::store::owner::groups::Groups;
@@ -54,7 +54,7 @@ pub(crate) struct Absorber {
 /// It must be kept until the write has ended.
 pub(crate) struct Decision<'a> {
     /// The indexes of the records to omit.
-    pub(crate) absorbed: SortedSet<usize>,
+    pub(crate) absorbed: BTreeSet<usize>,
     /// The stored jobs that absorb them. A record of the same write can absorb one too.
     pub(crate) absorbers: Vec<Absorber>,
     _pins: Vec<Pin<'a>>,
@@ -103,8 +103,8 @@ impl Uniques {
         durability: WriteDurability,
         stores_data: bool,
     ) -> Decision<'a> {
-        let mut absorbed = SortedSet::new();
-        let mut sent = SortedSet::new();
+        let mut absorbed = BTreeSet::new();
+        let mut sent = BTreeSet::new();
         let mut undecided = Vec::new();
         for (index, one) in records.iter().enumerate() {
             let Some(key) = one.record.key.as_deref() else {

@@ -1,5 +1,6 @@
 //! `klog config`: prints and changes the configuration of topics.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +14,6 @@ use klog::log::Finding;
 use klog::manager::Manager;
 use klog::store::{Setting, TopicOptions, admin};
 use klog::types::TopicPartition;
-use klog::unstable::SortedMap;
 use klog::{Patience, Store, TopicKind};
 use serde_json::{Value, json};
 
@@ -85,7 +85,7 @@ impl Verb for TopicConfigArgs {
     }
 }
 
-type Described = SortedMap<String, TopicConfig>;
+type Described = BTreeMap<String, TopicConfig>;
 
 struct TopicConfig {
     entries: Vec<ConfigEntry>,

@@ -1,6 +1,7 @@
 //! `klog du`: disk usage by topic, from file sizes alone.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -8,7 +9,6 @@ use std::process::ExitCode;
 use klog::error::Result;
 use klog::format::names::{DirKind, classify_dir};
 use klog::io::{EntryKind, FileSystem, RealFs};
-use klog::unstable::{OrderBy, SortedMap};
 use serde_json::json;
 
 use crate::output::{Exit, output_error, progress, units};
@@ -64,7 +64,7 @@ fn du(args: &DuArgs) -> Exit {
 
 /// Returns the rows, largest first, and a failure status if an entry could not be read.
 fn measure(dirs: &[PathBuf]) -> Result<(Vec<Row>, ExitCode)> {
-    let (mut rows, mut code) = (SortedMap::new(), ExitCode::SUCCESS);
+    let (mut rows, mut code) = (BTreeMap::new(), ExitCode::SUCCESS);
     for dir in dirs {
         for entry in RealFs.list(dir)? {
             let name = entry.name.to_string_lossy().into_owned();
@@ -94,7 +94,7 @@ fn measure(dirs: &[PathBuf]) -> Result<(Vec<Row>, ExitCode)> {
         }
     }
     let mut rows: Vec<_> = rows.into_values().collect();
-    rows.order_by_key(|row| Reverse(row.bytes));
+    rows.sort_by_key(|row| Reverse(row.bytes));
     Ok((rows, code))
 }
 

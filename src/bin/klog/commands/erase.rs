@@ -1,5 +1,6 @@
 //! `klog erase`.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use klog::io::{FileSystem, RealFs};
 use klog::log::{AppendOptions, Log};
 use klog::manager::{Manager, Pass};
 use klog::store::admin;
-use klog::unstable::{OrderBy, SortedSet, home_topic, is_dead_letter_queue, may_hold_key};
+use klog::unstable::{home_topic, is_dead_letter_queue, may_hold_key};
 use klog::{Erased, TopicPartition};
 
 use crate::options::args::TopicArgs;
@@ -149,7 +150,7 @@ impl EraseArgs {
 fn named_logs(args: &EraseArgs) -> Result<(Vec<TopicPartition>, bool)> {
     let dirs = args.log.dir.dirs();
     let (all, deleted) = (select::partitions(&dirs)?, deleted_logs(&dirs));
-    let (mut logs, mut has_deleted) = (SortedSet::new(), false);
+    let (mut logs, mut has_deleted) = (BTreeSet::new(), false);
     for name in args.names() {
         name.check_changeable()?;
         let is_deleted = deleted.iter().any(|(log, path)| {
@@ -188,7 +189,7 @@ fn with_copies(dirs: &[PathBuf], named: &[TopicPartition]) -> Result<Vec<TopicPa
                         .any(|named| *named.topic == *home_topic(&log.topic))
         };
         logs.extend(select::partitions(dirs)?.into_iter().filter(is_copy));
-        logs.order();
+        logs.sort();
         logs.dedup();
     }
     Ok(logs)
@@ -341,7 +342,7 @@ fn copies(run: &Invocation<'_>, logs: &[Arc<Log>]) -> Vec<PathBuf> {
             )
         })
     };
-    let names: SortedSet<_> = logs.iter().map(|log| log.partition().to_string()).collect();
+    let names: BTreeSet<_> = logs.iter().map(|log| log.partition().to_string()).collect();
     let mut found = Vec::new();
     for dir in run
         .selection
@@ -376,6 +377,6 @@ fn copies(run: &Invocation<'_>, logs: &[Arc<Log>]) -> Vec<PathBuf> {
         );
     }
     found.retain(|path| select::exists(path));
-    found.order();
+    found.sort();
     found
 }

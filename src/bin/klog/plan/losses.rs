@@ -1,8 +1,10 @@
 //! What a plan costs besides the records that it names: corrupt ends that recovery truncates, and records that a group has not read.
 
+use std::collections::BTreeSet;
+
 use klog::inspect::Selection;
 use klog::log::escape;
-use klog::unstable::{SortedSet, has_dead_letters_of};
+use klog::unstable::has_dead_letters_of;
 use klog::{FindingKind, Manager, Offset, Resolved, Result, TopicPartition};
 
 use crate::memory;
@@ -16,7 +18,7 @@ pub(super) fn warn_of_recovery(
     includes: impl Fn(&TopicPartition) -> bool,
 ) {
     let findings = preview.report().iter();
-    let truncated: SortedSet<_> = findings
+    let truncated: BTreeSet<_> = findings
         .filter(|found| found.kind == FindingKind::Recovered && found.text.contains("truncated "))
         .filter_map(|found| {
             Some((

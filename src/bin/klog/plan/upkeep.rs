@@ -1,5 +1,6 @@
 //! What the commands that remove records share: opening the directory or a preview of it, and explaining which logs they skip.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -10,7 +11,6 @@ use klog::io::{Clock, ManualClock, SystemClock};
 use klog::log::{Finding, FindingKind, Log};
 use klog::manager::{Manager, ManagerOptions};
 use klog::types::{TimestampMs, TopicPartition};
-use klog::unstable::{OrderBy, SortedSet};
 
 use crate::memory;
 use crate::options::args::DirArgs;
@@ -68,7 +68,7 @@ impl<'a> Invocation<'a> {
                     .flatten()
                     .filter(|log| is_general || config.topics().any(|topic| *topic == *log.topic)),
             );
-            scope.order();
+            scope.sort();
         }
         Ok(Self {
             args,
@@ -233,7 +233,7 @@ impl<'a> Invocation<'a> {
 
     /// Warns once for each topic whose known cleanup policy the options contradict.
     fn warn_of_policies(&self, manager: &Manager) {
-        let mut warned = SortedSet::new();
+        let mut warned = BTreeSet::new();
         for log in manager.logs() {
             let partition = log.partition();
             let is_affected = match self.name {

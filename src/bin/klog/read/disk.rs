@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use klog::error::Result;
 use klog::format::names::{DirKind, classify_dir, parse_topic_partition};
 use klog::io::{EntryKind, FileSystem, RealFs};
-use klog::unstable::OrderBy;
 
 use crate::output::units;
 
@@ -56,6 +55,6 @@ pub(crate) fn deleted_logs(dirs: &[PathBuf]) -> Vec<(klog::TopicPartition, PathB
             }
         }
     }
-    found.order();
+    found.sort();
     found
 }

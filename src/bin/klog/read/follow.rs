@@ -9,7 +9,6 @@ use klog::inspect::Selection;
 use klog::io::Stopwatch;
 use klog::log::Log;
 use klog::manager::Manager;
-use klog::unstable::OrderBy;
 
 use crate::output::tell;
 use crate::output::warnings::{Topics, Warnings};
@@ -139,7 +138,7 @@ impl<'a> Followed<'a> {
             group => group?,
         };
         known.extend(selection.only);
-        known.order();
+        known.sort();
         let logs = group.logs.clone();
         self.groups.push(group);
         Ok(logs)

@@ -1,9 +1,9 @@
 //! Where each group is in a log, including the groups in `klog.retention.groups` that have never committed.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use klog::unstable::SortedMap;
 use klog::{Log, Manager, Offset, Result, TopicPartition};
 
 pub(crate) struct Position {
@@ -16,7 +16,7 @@ pub(crate) struct Position {
 
 /// The positions in `logs`, in their order and then by group.
 pub(crate) fn positions(manager: &Manager, logs: &[Arc<Log>]) -> Result<Vec<Position>> {
-    let (mut found, mut by_log) = (Vec::new(), SortedMap::<_, SortedMap<_, _>>::new());
+    let (mut found, mut by_log) = (Vec::new(), BTreeMap::<_, BTreeMap<_, _>>::new());
     if logs.is_empty() {
         return Ok(found);
     }

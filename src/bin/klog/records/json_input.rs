@@ -1,11 +1,12 @@
 //! Reads a record from the JSON of `klog cat` or `kcat -J`.
 
+use std::collections::BTreeSet;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use klog::error::{Error, Result};
 use klog::format::codec::Codec;
 use klog::types::LeaderEpoch;
-use klog::unstable::SortedSet;
 
 use super::Incoming;
 use super::escape::OwnHeaders;
@@ -116,7 +117,7 @@ impl<'a> Object<'a> {
         let names = self.fields.iter().map(|(name, _)| name.as_str());
         let has_value = self.has_value();
         let mut absent = None;
-        let mut seen = SortedSet::new();
+        let mut seen = BTreeSet::new();
         for name in names.filter(|name| !is_known(name) && seen.insert(*name)) {
             let absent = absent
                 .get_or_insert_with(|| CONTENT.map(|known| (!self.has(known)).then_some(known)));

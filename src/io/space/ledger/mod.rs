@@ -5,6 +5,7 @@
 #[cfg(feature = "sim")]
 mod recount;
 
+use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -16,7 +17,6 @@ use super::is_essential;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::Mutex;
 use crate::io::{EntryKind, FileSystem};
-use crate::sorted::SortedMap;
 
 /// The producer snapshot and the temporary file that closing a log may add.
 const BLOCKS_PER_DIR: u64 = 2;
@@ -51,7 +51,7 @@ impl Entry {
     }
 }
 
-type Entries = SortedMap<OsString, Arc<Entry>>;
+type Entries = BTreeMap<OsString, Arc<Entry>>;
 
 /// The disk of a store.
 #[derive(Clone, Copy, Debug)]
@@ -94,7 +94,7 @@ struct State {
     record_bytes: u64,
     peak_record_bytes: u64,
     /// What each hold needs beyond the ordinary headroom, and their total.
-    demands: SortedMap<u64, Demand>,
+    demands: BTreeMap<u64, Demand>,
     demand: Demand,
     /// The sum of [`BLOCKS_PER_DIR`]. Writes must leave it free, but no file has it yet.
     allowances: u64,

@@ -17,13 +17,12 @@
 mod tests;
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 
 use super::state::{FREE_DISK, Keeper, LogState, RAISE_LIMIT, SegmentState, State};
 use crate::io::{Bound, Budget, Rank, Request, Usage};
 use crate::manager::cleaning::Availability;
 use crate::manager::for_store::queues::{Sparse, choose};
-use crate::sorted::{OrderBy, SortedMap};
 use crate::types::Offset;
 
 /// The most that a rewrite may take from the reserve of a full disk.
@@ -132,7 +131,7 @@ fn compact_queue(
 }
 
 fn delete_spent(state: &State, wanted: u64) -> Option<Plan> {
-    let (mut ends, mut freed) = (SortedMap::new(), 0);
+    let (mut ends, mut freed) = (BTreeMap::new(), 0);
     let mut all: Vec<_> = state
         .free()
         .flat_map(|(at, log)| {
@@ -143,7 +142,7 @@ fn delete_spent(state: &State, wanted: u64) -> Option<Plan> {
         })
         .collect();
     // An active segment frees the least, because its log needs another.
-    all.order_by_key(|(nth, _, segment)| (segment.is_active, *nth, Reverse(segment.bytes)));
+    all.sort_by_key(|(nth, _, segment)| (segment.is_active, *nth, Reverse(segment.bytes)));
     for (_, at, segment) in all {
         if freed >= wanted {
             break;
@@ -492,7 +491,7 @@ impl Planner<'_> {
         if self.gap == 0 || wanted > 0 && self.deletable() < wanted + self.kept_for_later() {
             return None;
         }
-        let mut ends = SortedMap::new();
+        let mut ends = BTreeMap::new();
         for (at, segment, is_halved) in self.oldest_first() {
             if wanted == 0 {
                 break;

@@ -3,13 +3,13 @@
 //! A group consists of its committed offsets, the state of its jobs beside them, its entry in the topic's list of groups, and, once it
 //! has had workers, a dead-letter queue. A *receipt* records a change for a client that may send its call again.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Administration;
 use crate::error::Result;
 use crate::format::group_notes::Marks;
 use crate::log::{Log, WriteDurability};
-use crate::sorted::SortedMap;
 use crate::store::Position;
 use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::groups::{Group, GroupHandle};
@@ -95,7 +95,7 @@ impl Administration {
             queue.dead_mut(stored).prepare_deletion()?;
         }
         // For each partition that is reset, the offset from which its records run again.
-        let mut replayed = SortedMap::new();
+        let mut replayed = BTreeMap::new();
         for (at, &(partition, offset)) in offsets.iter().enumerate() {
             // The last offset for a partition counts. An earlier one could drop the state of jobs that it keeps.
             if offsets[at + 1..]
@@ -185,7 +185,7 @@ fn complete_reset(
     stored: StoredGroup<'_>,
     queue: Option<&mut WorkQueue>,
     marks: &Marks,
-    replayed: &SortedMap<i32, Offset>,
+    replayed: &BTreeMap<i32, Offset>,
 ) -> Result<()> {
     // The *marks* say whether the group is paused or being renamed. They are deleted with the offset of the first partition, but
     // belong to the whole group, so they are stored again.

@@ -7,12 +7,13 @@
 //! Each delivered record has a *token*, with which the member answers it. The token names the member, the record and a `serial`: the number
 //! of the worker's request, or the epoch in which a member reads in order.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Assignment;
 use super::tombstones::TombstoneCheck;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{MEMBERSHIP, MemberId, Membership};
 use crate::manager::{Manager, WriteBatch};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::commits::{RECHECK, StoredGroup};
 use crate::store::owner::queue::{Finishing, TokenState, WorkQueue};
 use crate::store::owner::sessions::{Liveness, Sessions};
@@ -36,7 +37,7 @@ pub(crate) struct Group {
     mode: Mode,
     is_paused: bool,
     /// The members, each with the number of its last request for work if this owner has seen one.
-    members: SortedMap<MemberId, Option<u64>>,
+    members: BTreeMap<MemberId, Option<u64>>,
     /// The value of `Sessions::version` when all members were last found connected. That counter rises whenever a connected member may have
     /// left, so no check is needed while it is unchanged.
     checked_version: Option<u64>,
@@ -168,7 +169,7 @@ impl Group {
     }
 
     /// The members whose subscriptions are open.
-    pub(super) fn live_members(&self, sessions: &Sessions) -> SortedSet<MemberId> {
+    pub(super) fn live_members(&self, sessions: &Sessions) -> BTreeSet<MemberId> {
         self.members
             .keys()
             .copied()

@@ -13,13 +13,13 @@ mod starts;
 mod tombstones;
 mod transactions;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
 use crate::io::sync::Mutex;
 use crate::log::lock_order::{Held, Level};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::commits::{Commits, StoredGroup};
 use crate::store::owner::context::Context;
 use crate::store::owner::queue::{SeenDelays, WorkQueue};
@@ -44,7 +44,7 @@ pub(crate) struct Groups {
 
 /// The slots of one topic, by the names of their groups. The topic keeps them.
 #[derive(Default)]
-struct Slots(Mutex<SortedMap<String, Arc<GroupSlot>>>);
+struct Slots(Mutex<BTreeMap<String, Arc<GroupSlot>>>);
 
 #[derive(Default)]
 pub(crate) struct GroupSlot {
@@ -120,7 +120,7 @@ impl Groups {
         mut visit: impl FnMut(StoredGroup<'_>, &WorkQueue),
     ) -> Result<()> {
         let offsets = self.context.manager().group_offsets(None)?;
-        let names: SortedSet<_> = offsets
+        let names: BTreeSet<_> = offsets
             .iter()
             .map(|at| (&*at.partition.topic, &*at.group))
             .collect();
@@ -195,7 +195,7 @@ impl<'a> GroupHandle<'a> {
     }
 
     /// The members of this `group` whose subscriptions are open.
-    pub(crate) fn live_members(&self, group: &Group) -> SortedSet<MemberId> {
+    pub(crate) fn live_members(&self, group: &Group) -> BTreeSet<MemberId> {
         group.live_members(&self.groups.sessions)
     }
 }

@@ -9,10 +9,10 @@
 mod change;
 mod scan;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::sorted::SortedMap;
 use crate::store::owner::continuation::Continuation;
 use crate::store::owner::groups::{GroupHandle, Groups};
 use crate::store::owner::queue::Action;
@@ -165,7 +165,7 @@ impl JobRequests {
             Ok(())
         })?;
         // Finding the process of a *session*, the store handle that holds a job, takes long. So the group is not locked for it.
-        let mut processes = SortedMap::new();
+        let mut processes = BTreeMap::new();
         for job in &mut found {
             job.info.holder = job.session.and_then(|session| {
                 *processes

@@ -4,13 +4,13 @@
 //! workers have read has a state of its own, or is finished. One that they have not read yet is waiting. The exception is a *letter*, a
 //! record of the dead-letter queue, which is dead until it is requeued.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
 use crate::error::{Error, Result};
 use crate::format::group_notes::{Job, MemberId, Phase};
 use crate::log::Log;
-use crate::sorted::SortedSet;
 use crate::store::job_list::parse_job_id;
 use crate::store::owner::groups::{Group, GroupHandle, Mode};
 use crate::store::owner::queue::{JobId, Source, WorkQueue, last_failure, restore_identity};
@@ -236,7 +236,7 @@ impl<'a> Scan<'a> {
 pub(crate) fn job_state(
     queue: &WorkQueue,
     job: &Job,
-    live_members: &SortedSet<MemberId>,
+    live_members: &BTreeSet<MemberId>,
     now_ms: i64,
 ) -> JobState {
     match job.phase {

@@ -10,14 +10,13 @@
 //!
 //! A transaction is identified by its *session*, the store handle that runs it, and a `number` that is unique within that session.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::io::Deadline;
 use crate::io::sync::Mutex;
-use crate::sorted::SortedMap;
 use crate::store::owner::sessions::Session;
 use crate::store::protocol::{Condition, Contender, TURN, Write, turn_channel};
 
@@ -31,7 +30,7 @@ const LINE_TIME: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct Contention {
     /// By topic and key.
-    lines: Mutex<SortedMap<(String, Vec<u8>), Line>>,
+    lines: Mutex<BTreeMap<(String, Vec<u8>), Line>>,
     /// Lets transactions skip the lock while no key is contended.
     has_lines: AtomicBool,
 }

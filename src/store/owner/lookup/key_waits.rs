@@ -2,13 +2,13 @@
 //!
 //! Writers wake the waits for their keys. This file wakes all waits of a topic when the topic itself changes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::latest;
 use super::visibility::Caller;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::Mutex;
-use crate::sorted::SortedMap;
 use crate::store::owner::read::MaxAge;
 use crate::store::owner::sessions::Session;
 use crate::store::owner::topics::{Catalog, Topic};
@@ -20,7 +20,7 @@ pub(crate) struct KeyWaits {
     catalog: Arc<Catalog>,
     /// The topics that have had waits, by name. The catalog drops a deleted topic, whose waits must still be woken.
     /// This lock precedes the catalog's.
-    watched: Mutex<SortedMap<String, Watched>>,
+    watched: Mutex<BTreeMap<String, Watched>>,
 }
 
 /// A topic, with the settings on which the result of a get depends.

@@ -7,12 +7,13 @@
 //! The copies get other offsets. So that state is rebuilt letter by letter: a requeued letter stays requeued, a dead one stays dead, and
 //! one that is already a job keeps its attempts.
 
+use std::collections::BTreeMap;
+
 use super::mover::letter_time;
 use super::state::SourceState;
 use super::stored::StoredJobs;
 use crate::error::Result;
 use crate::manager::WriteBatch;
-use crate::sorted::SortedMap;
 use crate::store::owner::admission::{Addition, Proposal, admit};
 use crate::store::owner::read::{Cursors, OnCorruption};
 use crate::store::owner::space::{Author, Backlog, added_bytes};
@@ -29,7 +30,7 @@ pub(super) fn copy_letters(
     let source = stored.jobs().dead_letter_source();
     let log = stored.log(source);
     let state = stored.jobs().state_of(source);
-    let mut copy = SourceState::new(Offset::ZERO, &SortedMap::new());
+    let mut copy = SourceState::new(Offset::ZERO, &BTreeMap::new());
     let mut uncopied = state.first_unfinished()..log.end_offset();
     loop {
         let letters = cursors.read_range(log, uncopied.clone(), OnCorruption::Fail)?;

@@ -2,13 +2,14 @@
 //!
 //! A consumer acknowledges a record with the `Token` of its delivery, which has the record's offset and the index of its log.
 
-use crate::sorted::SortedMap;
+use std::collections::BTreeMap;
+
 use crate::store::Token;
 use crate::types::Offset;
 
 /// The offsets in ascending order, by the index of their log. No list is empty.
 #[derive(Default)]
-pub(crate) struct Finishing(SortedMap<u32, Vec<Offset>>);
+pub(crate) struct Finishing(BTreeMap<u32, Vec<Offset>>);
 
 impl Finishing {
     /// Adds the record of a token, unless it is there already.

@@ -3,13 +3,13 @@
 //! A *hold* lasts while a suspect waits for the running jobs to end, and while it runs. Either of them may be waiting for a job that is
 //! held back. Suspects that follow each other share one hold, after which the other jobs have a *turn* of the same length.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::JobId;
 use super::dispatch::Worker;
 use super::stored::Change;
 use crate::format::group_notes::ProcessId;
-use crate::sorted::SortedMap;
 use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::sessions::hold_ms;
 
@@ -22,8 +22,8 @@ struct Hold {
 /// Times are on the monotonic clock.
 #[derive(Default)]
 pub(super) struct Holds {
-    by_process: SortedMap<ProcessId, Hold>,
-    turn_ends_ms: SortedMap<ProcessId, i64>,
+    by_process: BTreeMap<ProcessId, Hold>,
+    turn_ends_ms: BTreeMap<ProcessId, i64>,
 }
 
 impl Holds {

@@ -55,13 +55,13 @@ mod stored;
 mod waits;
 mod window;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::error::Result;
 use crate::format::group_notes::{MemberId, ProcessId};
 use crate::log::Log;
 use crate::manager::{Noted, WriteBatch};
-use crate::sorted::SortedSet;
 use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::context::Context;
 use crate::store::owner::read::{Cursors, OnCorruption};
@@ -357,7 +357,7 @@ impl WorkQueue {
         &mut self,
         group: StoredGroup<'_>,
         member: MemberId,
-        kept: &SortedSet<JobId>,
+        kept: &BTreeSet<JobId>,
     ) -> Result<()> {
         self.stored.change(group, |change| {
             if change.jobs_mut().release_except(member, kept) {

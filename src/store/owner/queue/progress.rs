@@ -10,7 +10,6 @@ use crate::error::Result;
 use crate::format::group_notes::{HEAD, Head, Phase, read_jobs};
 use crate::log::Log;
 use crate::manager::Manager;
-use crate::sorted::OrderBy;
 use crate::store::owner::queue::SourceState;
 use crate::store::owner::topics::{dead_letter_origin, is_own_dead_letters};
 use crate::store::owner::views::identity;
@@ -39,7 +38,7 @@ impl Requeued {
         read_jobs(committed, &noted.notes, |_, job| {
             except.extend((job.phase == Phase::Letter).then_some(job.offset));
         });
-        except.order();
+        except.sort();
         // The head note has the end of the requeued letters, and how far the group has read.
         let head = noted.notes.get(&HEAD).and_then(|head| Head::parse(head));
         let below = head.map_or(committed, |head| {

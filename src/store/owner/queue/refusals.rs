@@ -15,7 +15,6 @@ use super::state::delay_after;
 use super::stored::Change;
 use crate::io::Request;
 use crate::log::Losses;
-use crate::sorted::OrderBy;
 use crate::store::owner::topics::{Topic, TopicWrite};
 use crate::store::{Nack, Retries};
 
@@ -135,7 +134,7 @@ impl Refusals {
                 deferred.push((*id, shortage));
             }
         }
-        deferred.order_by_key(|(_, shortage)| (shortage.bound(), shortage.bytes()));
+        deferred.sort_by_key(|(_, shortage)| (shortage.bound(), shortage.bytes()));
         let count = RELEASE_GROWTH.saturating_pow(self.good_checks);
         let mut released = Vec::new();
         for jobs in deferred.chunk_by(|(_, a), (_, b)| a.bound() == b.bound()) {

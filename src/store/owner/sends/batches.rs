@@ -3,13 +3,13 @@
 //! A batch is limited by the topic's `max.message.bytes`. In a *table*, which keeps the latest value of each key, batches are far
 //! smaller, because a get must read and verify the whole batch of its record.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::builder::BatchBuilder;
 use crate::log::{Log, WriteDurability};
-use crate::sorted::SortedSet;
 use crate::store::Message;
 use crate::store::owner::admission::Addition;
 use crate::store::owner::receipts::PlannedSend;
@@ -150,7 +150,7 @@ impl<'w> Target<'w> {
     }
 
     /// Drops the records with these indexes in the write.
-    pub(crate) fn omit(&mut self, indexes: &SortedSet<usize>) {
+    pub(crate) fn omit(&mut self, indexes: &BTreeSet<usize>) {
         for chunk in &mut self.chunks {
             let omitted = (chunk.records).extract_if(.., |(index, _)| indexes.contains(index));
             chunk.bytes -= omitted.map(|(_, record)| record.bytes()).sum::<usize>();

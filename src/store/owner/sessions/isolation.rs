@@ -8,11 +8,11 @@
 //! The dispatcher asks [`Isolations::admit`] under its group's lock. Finding out what other groups run needs their locks, so an idle
 //! worker's request does that afterwards, as the [`Task`] that [`Isolations::task_for`] returns.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use crate::format::group_notes::ProcessId;
 use crate::io::sync::Mutex;
-use crate::sorted::SortedMap;
 use crate::types::Offset;
 
 /// How long each of the two waits holds back the other groups.
@@ -96,7 +96,7 @@ struct Isolation {
 
 #[derive(Default)]
 struct State {
-    by_process: SortedMap<ProcessId, Isolation>,
+    by_process: BTreeMap<ProcessId, Isolation>,
     last_version: u64,
 }
 

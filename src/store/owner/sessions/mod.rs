@@ -7,6 +7,7 @@
 mod isolation;
 mod session;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -15,7 +16,6 @@ use crate::format::group_notes::MemberId;
 use crate::format::store_file::{session_lock, session_of_lock};
 use crate::io::sync::Mutex;
 use crate::io::{FileSystem, Holder};
-use crate::sorted::SortedMap;
 use crate::store::owner::context::Host;
 use crate::store::protocol::Hello;
 
@@ -38,7 +38,7 @@ pub(crate) enum Liveness {
 pub(crate) struct Sessions {
     dir: PathBuf,
     fs: Arc<dyn FileSystem>,
-    attached: Mutex<SortedMap<u64, Arc<Session>>>,
+    attached: Mutex<BTreeMap<u64, Arc<Session>>>,
     version: AtomicU64,
     /// The version as of the last search for the files of dead clients.
     swept_version: AtomicU64,

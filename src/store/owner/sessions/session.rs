@@ -2,6 +2,7 @@
 //!
 //! Each of the handle's subscriptions with a group is a *member* of that group, and has a number within the session.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +12,6 @@ use crate::format::group_notes::MemberId;
 use crate::format::store_file::session_lock;
 use crate::io::sync::Mutex;
 use crate::io::{File, FileSystem, OpenMode};
-use crate::sorted::SortedSet;
 use crate::store::protocol::{Hello, WARNING};
 
 const MEMBERS_MAX: usize = 4096;
@@ -37,7 +37,7 @@ pub(crate) struct Session {
     defers_sync: bool,
     peer: Arc<dyn Peer>,
     /// The numbers of its open subscriptions with a group.
-    members: Mutex<SortedSet<u32>>,
+    members: Mutex<BTreeSet<u32>>,
     /// Opened by the first call that needs a *receipt*: a record of a change, by which a repeated call avoids making it twice.
     file: Mutex<Option<SessionFile>>,
 }

@@ -3,6 +3,7 @@
 //! Each is a *timer*: a record whose own key is the target topic and an id, and whose value holds the key and value to send. A later
 //! record of the same id replaces it, or deletes it if it has no value. Until compaction, the earlier ones are still in the files.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::cleaner::erase::Erased;
@@ -11,7 +12,6 @@ use crate::format::record::Record;
 use crate::format::timer::{self, Timer};
 use crate::log::{CursorOptions, Log};
 use crate::manager::{Manager, Pass};
-use crate::sorted::{SortedMap, SortedSet};
 
 /// Removes every timer in `log` that sends `key` to one of the `topics`, pending or not. With `Pass::DryRun`, it only counts them.
 pub(crate) fn erase_timers(
@@ -29,7 +29,7 @@ pub(crate) fn erase_timers(
             && timer.is_some_and(|timer| timer.key == Some(key))
     };
     // For each id that has had the key, whether its latest record is a send with another key.
-    let mut is_reused = SortedMap::new();
+    let mut is_reused = BTreeMap::new();
     let mut cursor = log.cursor(log.start_offset(), CursorOptions::stored());
     loop {
         let records = cursor.next_records(1024)?;
@@ -48,7 +48,7 @@ pub(crate) fn erase_timers(
     // Such an id loses only its records with the key. Any other loses all, because erasing only its latest would make an earlier
     // send of that id pending again. For the same reason, the manager erases the oldest segments first.
     let ended = is_reused.iter().filter(|(_, is_reused)| !**is_reused);
-    let ended: SortedSet<&[u8]> = ended.map(|(id, _)| id.as_slice()).collect();
+    let ended: BTreeSet<&[u8]> = ended.map(|(id, _)| id.as_slice()).collect();
     let is_erased =
         |record: &Record<'_>| has_key(record) || record.key.is_some_and(|id| ended.contains(id));
     manager.erase_records(log, &is_erased, pass, None)

@@ -6,6 +6,7 @@
 //! and so one sync. If that is refused, it is divided until the refusal is down to one topic or one timer. Only that one waits: a topic
 //! *backs off*, and a timer is *postponed* in memory while the others pass it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::due::DueEntry;
@@ -15,7 +16,6 @@ use super::{TimerLog, Timers};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Stopwatch, thread};
 use crate::log::lock_order::{Held, Level};
-use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::store::owner::clock::Now;
 use crate::store::owner::space::Author;
 use crate::types::{Offset, to_usize};
@@ -34,8 +34,8 @@ const WARNING_INTERVAL_MS: i64 = 60_000;
 #[derive(Default)]
 pub(super) struct Backoffs {
     /// Until when each is left alone.
-    until_ms: SortedMap<String, i64>,
-    warned_ms: SortedMap<String, i64>,
+    until_ms: BTreeMap<String, i64>,
+    warned_ms: BTreeMap<String, i64>,
 }
 
 /// What a round has left.
@@ -115,7 +115,7 @@ impl TimerLog<'_> {
         if due_topics.is_empty() {
             return Ok(wait);
         }
-        due_topics.order();
+        due_topics.sort();
         let mut due = self.read_due(&due_topics, now_ms, &mut backoffs);
         let claim = timers.claims.any(due.iter().map(|timer| timer.hash));
         let was_empty = due.is_empty();
@@ -242,7 +242,7 @@ impl TimerLog<'_> {
         let calendar = &self.timers.calendar;
         let mut sends = Vec::new();
         let mut changes = Vec::new();
-        let mut continuing = SortedSet::new();
+        let mut continuing = BTreeSet::new();
         for own in timers.chunk_by(|a, b| a.topic == b.topic) {
             let mut due = Vec::new();
             for timer in own {

@@ -6,6 +6,8 @@
 //!
 //! The index is sorted by wall time. After a step of the clock it reads all records again, and keeps only when it first saw each.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::TimerLog;
 use super::due::{DueEntry, DueIndex, TimerHash};
 use super::largest::LargeTimers;
@@ -15,7 +17,6 @@ use crate::error::Result;
 use crate::format::record::Record;
 use crate::format::timer::{self, TOPIC, Timer};
 use crate::log::{Cursor, CursorOptions};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::store::Message;
 use crate::store::owner::clock::{Now, Step, StepDetector};
 use crate::store::owner::space::stored_bytes;
@@ -29,12 +30,12 @@ pub(super) struct Index {
     pub(super) due: DueIndex,
     /// The topic and the original due time of each timer whose send has failed, by the offset of its record. `due` holds the time of its
     /// retry instead, so the metrics need this to report how late it is.
-    pub(super) postponed: SortedMap<Offset, (String, i64)>,
+    pub(super) postponed: BTreeMap<Offset, (String, i64)>,
     /// The claimed timers that a round is storing again without firing them. Their delays go on elapsing.
-    pub(super) continuing: SortedSet<TimerHash>,
+    pub(super) continuing: BTreeSet<TimerHash>,
     large: LargeTimers,
     /// The offsets of the records of schedules.
-    pub(super) schedules: SortedSet<Offset>,
+    pub(super) schedules: BTreeSet<Offset>,
     /// The index reflects the records below this offset.
     position: Offset,
     steps: StepDetector,

@@ -1,11 +1,11 @@
 //! Keeps the space to fire the largest *timer*, a send for later, even in a full store. That write needs the timer's size twice: for the
 //! send, and for its copy in the journal.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::due::TimerHash;
 use crate::io::{Hold, Space};
-use crate::sorted::SortedMap;
 
 /// The ordinary reserve covers the timers up to this size.
 const SMALL_BYTES: u64 = 4 << 10;
@@ -22,9 +22,9 @@ pub(super) fn hold_for(space: &Arc<Space>, bytes: u64) -> Option<Hold> {
 /// The pending timers that are not small.
 #[derive(Default)]
 pub(super) struct LargeTimers {
-    bytes: SortedMap<TimerHash, u64>,
+    bytes: BTreeMap<TimerHash, u64>,
     /// How many have each size.
-    counts: SortedMap<u64, usize>,
+    counts: BTreeMap<u64, usize>,
 }
 
 impl LargeTimers {

@@ -1,11 +1,11 @@
 //! What has become of each group's jobs since this owner started. The topic keeps the counters, because a group leaves memory with its
 //! last member.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::io::sync::Mutex;
-use crate::sorted::SortedMap;
 use crate::store::GroupStatus;
 
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ impl Counters {
 
 /// By group. A leaf lock.
 #[derive(Default)]
-pub(crate) struct GroupCounters(Mutex<SortedMap<String, Arc<Counters>>>);
+pub(crate) struct GroupCounters(Mutex<BTreeMap<String, Arc<Counters>>>);
 
 impl GroupCounters {
     pub(crate) fn of(&self, group: &str) -> Arc<Counters> {

@@ -5,12 +5,13 @@
 //!
 //! A topic's *kind* is queue, ring, history or table. A topic that the store has never declared has none.
 
+use std::collections::BTreeSet;
+
 use super::{Catalog, Topic};
 use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, Result};
 use crate::format::group_notes::read_jobs;
 use crate::log::Log;
-use crate::sorted::SortedSet;
 use crate::store::Start;
 use crate::store::owner::read::{count_records, first_to_read, live_start};
 use crate::store::owner::sessions::Session;
@@ -45,7 +46,7 @@ impl ListedGroups<'_> {
     }
 
     /// The listed groups, and any other that consumes the log, such as one of `klog cat`.
-    pub(crate) fn all(self, log: &Log) -> Result<SortedSet<String>> {
+    pub(crate) fn all(self, log: &Log) -> Result<BTreeSet<String>> {
         let consuming = self.0.context.manager().groups_of(log)?;
         Ok(self.of(log).into_iter().chain(consuming).collect())
     }
@@ -100,7 +101,7 @@ impl ListedGroups<'_> {
         if topic.kind() != Some(TopicKind::Queue) || !self.of(topic.first_log()).is_empty() {
             return Ok(());
         }
-        let mut groups = SortedSet::new();
+        let mut groups = BTreeSet::new();
         for log in topic.logs() {
             groups.extend(self.all(log)?);
         }

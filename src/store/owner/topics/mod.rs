@@ -14,6 +14,7 @@ mod pins;
 mod quota;
 mod topic;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::config::{Declared, TopicKind, TopicOverrides};
@@ -22,7 +23,6 @@ use crate::format::names::check_topic;
 use crate::io::sync::{ReentrantMutex, RwLock};
 use crate::log::Log;
 use crate::log::lock_order::{Held, Level};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::context::Context;
 use crate::store::protocol::Reader;
 
@@ -41,7 +41,7 @@ pub(crate) const TABLE_BATCH_BYTES: usize = 1024;
 
 pub(crate) struct Catalog {
     context: Arc<Context>,
-    loaded: RwLock<SortedMap<String, Arc<Topic>>>,
+    loaded: RwLock<BTreeMap<String, Arc<Topic>>>,
     /// Held while a topic is loaded, created, configured or deleted.
     changing: ReentrantMutex<()>,
     /// How many bytes of a topic may be missing from its key index before an index file is written.
@@ -79,7 +79,7 @@ impl Catalog {
     }
 
     /// The application's topics, including those that failed to load.
-    pub(crate) fn names(&self) -> SortedSet<String> {
+    pub(crate) fn names(&self) -> BTreeSet<String> {
         let manager = self.context.manager();
         let failed = manager
             .failed_logs()

@@ -3,12 +3,12 @@
 //! A writer *pins* a job before it asks the groups about it, and a consumer looks for pins under its group's lock. So either the writer
 //! finds that the job has started, or the consumer finds the pin.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use super::Topic;
 use crate::io::sync::Mutex;
-use crate::sorted::SortedMap;
 use crate::types::Offset;
 
 /// A consumer that was held back may never return for its job. Beyond this many entries, those without a pin are forgotten.
@@ -22,7 +22,7 @@ pub(crate) struct Pins {
     /// The number of entries. A consumer of a topic without any reads nothing else.
     count: AtomicUsize,
     /// A leaf lock.
-    jobs: Mutex<SortedMap<JobId, Entry>>,
+    jobs: Mutex<BTreeMap<JobId, Entry>>,
 }
 
 #[derive(Default)]
@@ -39,7 +39,7 @@ pub(crate) struct Pin<'a> {
 }
 
 impl Pins {
-    fn change<T>(&self, change: impl FnOnce(&mut SortedMap<JobId, Entry>) -> T) -> T {
+    fn change<T>(&self, change: impl FnOnce(&mut BTreeMap<JobId, Entry>) -> T) -> T {
         let mut jobs = self.jobs.lock();
         let result = change(&mut jobs);
         self.count.store(jobs.len(), SeqCst);

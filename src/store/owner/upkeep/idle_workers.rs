@@ -3,18 +3,17 @@
 //! The called session may be stopped, dying or no longer interested. It has claimed nothing, so that costs no attempt. If no worker of
 //! the group asks for a job within [`ANSWER_TIME`], all are woken.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::sorted::SortedMap;
 use crate::store::owner::sessions::Session;
 
 pub(super) const ANSWER_TIME: Duration = Duration::from_millis(20);
 
 /// By group, in one topic. No line is empty.
 #[derive(Default)]
-pub(super) struct IdleWorkers(SortedMap<String, Line>);
+pub(super) struct IdleWorkers(BTreeMap<String, Line>);
 
 #[derive(Default)]
 struct Line {

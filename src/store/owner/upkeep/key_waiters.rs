@@ -5,12 +5,11 @@
 //! If a wait is cancelled, the handle's thread reports that to the owner (`node/key_waits.rs`). The owner also forgets the waits of a
 //! connection that ends, and a handle repeats them with the next.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst, fence};
 use std::sync::{Arc, Weak};
 
 use crate::io::sync::Mutex;
-use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::sessions::Session;
 use crate::store::protocol::key_channel;
 
@@ -27,8 +26,8 @@ pub(crate) struct KeyWaiters {
 /// Both maps have the same waits.
 #[derive(Default)]
 struct Waits {
-    by_id: SortedMap<WaitId, Waiter>,
-    by_key: HashMap<Arc<[u8]>, SortedSet<WaitId>>,
+    by_id: BTreeMap<WaitId, Waiter>,
+    by_key: HashMap<Arc<[u8]>, BTreeSet<WaitId>>,
 }
 
 struct Waiter {

@@ -9,6 +9,7 @@ mod idle_workers;
 mod key_waiters;
 mod signal;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
@@ -16,7 +17,6 @@ use std::time::Duration;
 use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline, changes};
 use crate::log::Log;
-use crate::sorted::SortedMap;
 use crate::store::owner::context::Context;
 use crate::store::owner::sessions::Session;
 use crate::store::protocol::SPACE;
@@ -53,7 +53,7 @@ pub(crate) struct Upkeep {
 struct Due {
     /// When all the `unsynced` logs are synced together.
     sync: Option<Deadline>,
-    unsynced: SortedMap<TopicPartition, Unsynced>,
+    unsynced: BTreeMap<TopicPartition, Unsynced>,
     /// At most one for each signal and audience: the earliest.
     wakes: Vec<Wake>,
 }
@@ -200,7 +200,7 @@ impl Upkeep {
         let wakes: Vec<_> = due.wakes.extract_if(.., |wake| is_due(&wake.at)).collect();
         let unsynced = match due.sync.take_if(|at| is_due(at)) {
             Some(_) => std::mem::take(&mut due.unsynced),
-            None => SortedMap::new(),
+            None => BTreeMap::new(),
         };
         drop(due);
         for Wake {

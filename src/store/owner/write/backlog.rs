@@ -4,6 +4,7 @@
 //! the stage before. So a group notes where such transactions have moved its jobs, and those queues count too. The note is stored,
 //! because each new owner would otherwise give away space until it has learned the same.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Writes;
@@ -12,7 +13,6 @@ use crate::config::TopicKind;
 use crate::format::group_notes::{MOVES, Moves};
 use crate::format::timer::When;
 use crate::manager::Standing;
-use crate::sorted::SortedSet;
 use crate::store::Token;
 use crate::store::owner::admission::Proposal;
 use crate::store::owner::space::Backlog;
@@ -82,7 +82,7 @@ impl Writes {
     ) -> Backlog {
         let manager = self.context.manager();
         let mut backlog = Backlog::of(0);
-        let mut counted = SortedSet::new();
+        let mut counted = BTreeSet::new();
         while let Some(name) = queues.pop() {
             let Ok(queue) = self.catalog.topic(&name) else {
                 continue;

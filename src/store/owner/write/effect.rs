@@ -3,6 +3,7 @@
 //! A write frees the values that it replaces or deletes in tables, the timers that it replaces or cancels, and the records of queues
 //! that it acknowledges for their last group. A record that cannot be read counts as freeing nothing.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::plan::Acks;
@@ -14,7 +15,6 @@ use crate::format::decoder::RecordDecoder;
 use crate::keys::Visible;
 use crate::log::WriteDurability;
 use crate::manager::Manager;
-use crate::sorted::SortedSet;
 use crate::store::Message;
 use crate::store::owner::admission::Addition;
 use crate::store::owner::groups::Mode;
@@ -91,7 +91,7 @@ pub(crate) fn effect_of_batch(topic: &Arc<Topic>, batch: &[u8]) -> Result<Effect
 fn effect_of(target: &Target<'_>) -> Effect {
     let keeps_tombstones = target.topic.config().delete_retention_ms > 0;
     let mut effect = Effect::default();
-    let mut seen = SortedSet::new();
+    let mut seen = BTreeSet::new();
     for chunk in &target.chunks {
         let (mut added, mut tombstones) = (0, 0);
         for (_, record) in &chunk.records {

@@ -3,10 +3,11 @@
 //! The first writes of many handlers can take all the space above their line. No second write then fits, so no job finishes. One
 //! *favoured* job therefore gets a slightly lower line, and keeps it until it has ended.
 
+use std::collections::BTreeMap;
+
 use crate::error::Result;
 use crate::io::sync::Mutex;
 use crate::manager::{Manager, Standing};
-use crate::sorted::SortedMap;
 use crate::store::Token;
 use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::queue::{TokenState, WorkQueue};
@@ -16,7 +17,7 @@ pub(super) const AFTER_MS: i64 = 500;
 
 /// By topic and group. A leaf lock; an entry changes only under its group's lock.
 #[derive(Default)]
-pub(super) struct FavouredJobs(Mutex<SortedMap<(String, String), Token>>);
+pub(super) struct FavouredJobs(Mutex<BTreeMap<(String, String), Token>>);
 
 impl FavouredJobs {
     pub(super) fn contains(&self, job: Token) -> bool {

@@ -10,6 +10,7 @@
 //! caller has seen in a log, so that a condition or an acknowledgement fails after such a replacement.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::full::{Verdict, judge, shortage_of};
@@ -19,7 +20,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::io::Stopwatch;
 use crate::log::{Witness, WriteDurability};
 use crate::manager::WriteBatch;
-use crate::sorted::SortedMap;
 use crate::store::owner::admission::{Permit, Proposal, admit, admit_at_once};
 use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::groups::{self, Group, GroupHandle, group_of, not_held};
@@ -125,7 +125,7 @@ impl Plan<'_> {
 
     /// The acknowledgements by group, in the order in which groups must be locked.
     fn tokens_by_group(&self) -> Result<Vec<GroupTokens<'_>>> {
-        let mut by_group = SortedMap::new();
+        let mut by_group = BTreeMap::new();
         for (index, (reader, token)) in (self.write.conditions.len()..).zip(&self.write.acks) {
             let topic = self.writes.catalog.topic_of(reader)?;
             let entry = by_group.entry((&reader.topic, group_of(self.session, reader)?));

@@ -1,11 +1,11 @@
 //! Finds the records of a program's write that a waiting job *absorbs*, so that they are not stored.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Writes;
 use crate::error::Result;
 use crate::log::WriteDurability;
-use crate::sorted::SortedSet;
 use crate::store::Position;
 use crate::store::owner::topics::Topic;
 use crate::store::owner::unique::{Decision, Outgoing, check_unique};
@@ -28,7 +28,7 @@ impl Writes {
         topics: &'a [Arc<Topic>],
         durability: WriteDurability,
     ) -> Result<Decision<'a>> {
-        let uniques: SortedSet<_> = write.uniques.iter().collect();
+        let uniques: BTreeSet<_> = write.uniques.iter().collect();
         let mut outgoing = Vec::new();
         for (send, (topic, (_, records))) in topics.iter().zip(&write.sends).enumerate() {
             for (index, record) in records.iter().enumerate() {

@@ -1,5 +1,6 @@
 //! `klog groups --reset-offsets` and `--delete-offsets`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
@@ -8,7 +9,7 @@ use klog::inspect::holding_groups;
 use klog::log::{FindingKind, escape};
 use klog::manager::Manager;
 use klog::types::TopicPartition;
-use klog::unstable::{SortedMap, SortedSet, backlog_start, has_dead_letters_of};
+use klog::unstable::{backlog_start, has_dead_letters_of};
 
 use super::scenario::Scenario;
 use super::store::{Route, Step, place, store};
@@ -160,16 +161,16 @@ fn plan(
 ) -> Result<Vec<Step>> {
     let change = &args.change;
     let rows = manager.group_offsets(args.group.as_deref())?.into_iter();
-    let committed: SortedMap<_, _> = rows
+    let committed: BTreeMap<_, _> = rows
         .map(|row| ((row.group, row.partition), row.offset))
         .collect();
-    let known: SortedSet<_> = committed.keys().map(|(group, _)| &**group).collect();
+    let known: BTreeSet<_> = committed.keys().map(|(group, _)| &**group).collect();
     let chosen = match &change.scenario.from_file {
         Some(path) => {
             // The rows of other groups are skipped, whatever their names are.
             let only = args.group.as_deref();
             let listed = csv::read(path, only, |group| only.is_some() || known.contains(group))?;
-            let groups: SortedSet<_> = listed.keys().map(|(group, _)| &**group).collect();
+            let groups: BTreeSet<_> = listed.keys().map(|(group, _)| &**group).collect();
             notes.extend(groups.difference(&known).map(|group| {
                 format!(
                     "group {} is new: it has no committed offset yet",
@@ -181,7 +182,7 @@ fn plan(
         None if change.all_topics => committed.keys().map(|key| (key.clone(), None)).collect(),
         None => {
             let known = committed.keys().map(|(group, _)| group);
-            let groups: SortedSet<_> = known.chain(&args.group).collect();
+            let groups: BTreeSet<_> = known.chain(&args.group).collect();
             let partitions = named_partitions(manager, &change.topics)?;
             let of = |group: &String| {
                 let keys = partitions

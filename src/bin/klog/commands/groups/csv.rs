@@ -1,14 +1,14 @@
 //! The CSV that `--export` prints and `--from-file` reads.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use klog::unstable::SortedMap;
 use klog::{Error, Offset, Result, TopicPartition};
 
 use crate::select;
 
 /// The offsets of a file, by group and partition.
-pub(super) type Listed = SortedMap<(String, TopicPartition), Option<Offset>>;
+pub(super) type Listed = BTreeMap<(String, TopicPartition), Option<Offset>>;
 
 struct Field {
     text: String,

@@ -1,18 +1,20 @@
 //! Names the groups that keep records without having a row in the table.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use klog::inspect::holding_groups;
 use klog::log::escape;
-use klog::unstable::{SortedMap, SortedSet, has_dead_letters_of};
+use klog::unstable::has_dead_letters_of;
 use klog::{GroupOffset, Manager};
 
 /// Warns once per group and topic about the partitions in which a group of `klog.retention.groups` has no committed offset.
 /// `only` selects one group.
 pub(super) fn warn_without_offset(manager: &Manager, rows: &[GroupOffset], only: Option<&str>) {
-    let committed: SortedSet<_> = rows
+    let committed: BTreeSet<_> = rows
         .iter()
         .map(|row| (&row.group, &row.partition))
         .collect();
-    let mut lacking: SortedMap<_, SortedSet<i32>> = SortedMap::new();
+    let mut lacking: BTreeMap<_, BTreeSet<i32>> = BTreeMap::new();
     for log in manager.logs() {
         let partition = log.partition();
         for group in holding_groups(&log) {

@@ -6,7 +6,6 @@ use std::process::ExitCode;
 
 use klog::log::escape;
 use klog::store::GroupStatus;
-use klog::unstable::OrderBy;
 use klog::{Error, Patience, Result};
 
 use super::{GroupsArgs, write_columns};
@@ -41,7 +40,7 @@ fn select(dir: &Path, group: Option<&str>, topics: &[&str]) -> Result<(Vec<Row>,
             unmatched.unwrap_or(&"the store")
         )));
     }
-    rows.order_by(|a, b| a.1.name.cmp(&b.1.name));
+    rows.sort_by(|a, b| a.1.name.cmp(&b.1.name));
     Ok((rows, code))
 }
 

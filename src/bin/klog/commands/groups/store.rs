@@ -1,5 +1,6 @@
 //! Stores all changed offsets of a plan, or none.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -7,7 +8,6 @@ use klog::error::{Error, ErrorKind, Result};
 use klog::format::meta_properties;
 use klog::inspect::group_file;
 use klog::io::{FileSystem, Holder, RealFs};
-use klog::unstable::SortedSet;
 use klog::{CursorOptions, Log, Manager, Offset, OffsetReset, TopicPartition, WriteDurability};
 
 use crate::select;
@@ -90,7 +90,7 @@ impl Route {
 
     /// Fails if a running process would overwrite one of the changes.
     pub(super) fn check(self, steps: &[Step]) -> Result<()> {
-        let outside: SortedSet<_> = steps
+        let outside: BTreeSet<_> = steps
             .iter()
             .filter(|step| step.has_file())
             .map(|step| &step.group)

@@ -2,6 +2,7 @@
 
 mod summary;
 
+use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::path::Path;
 use std::process::ExitCode;
@@ -12,7 +13,7 @@ use klog::inspect::{self, Selection};
 use klog::io::{Clock, FileSystem, Holder, RealFs, SystemClock, free_bytes};
 use klog::log::escape;
 use klog::store::{GroupStatus, Status, TopicStatus};
-use klog::unstable::{SortedMap, has_dead_letters_of};
+use klog::unstable::has_dead_letters_of;
 use klog::{FindingKind, Log, Manager, Result};
 use serde_json::{Value, json};
 
@@ -120,7 +121,7 @@ impl Verb for StatusArgs {
         let positions = positions(&manager, &logs)
             .map_err(&mut report)
             .unwrap_or_default();
-        let by_topic: SortedMap<_, _> = positions
+        let by_topic: BTreeMap<_, _> = positions
             .chunk_by(|a, b| a.partition.topic == b.partition.topic)
             .map(|of_topic| (&of_topic[0].partition.topic, of_topic))
             .collect();
@@ -310,7 +311,7 @@ fn topic(
         lines.push(format!("transaction ({partition}): open since offset {first}; it blocks committed reads and compaction"));
         open.push(json!({"partition": partition.partition, "first_offset": first.0}));
     }
-    let (mut by_group, mut groups) = (SortedMap::<_, Vec<_>>::new(), Vec::new());
+    let (mut by_group, mut groups) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
     for position in positions {
         by_group.entry(&position.group).or_default().push(position);
     }

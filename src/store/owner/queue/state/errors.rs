@@ -3,10 +3,10 @@
 //! In an outage thousands of jobs fail with the same error, so a job stores only the id of its text. Each text is one *note*, a small
 //! value that is stored beside the group's committed offset. It is written when a job first uses it, and deleted after the last use.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::format::group_notes::{self as notes, ErrorId, FIRST_ERROR, Note};
-use crate::sorted::{SortedMap, SortedSet};
 
 /// The approximate size of a note without its text, in bytes.
 const TEXT_OVERHEAD: usize = 64;
@@ -22,18 +22,18 @@ struct Known {
 /// A text keeps its id until its note is deleted, so a stored job never names another text.
 #[derive(Debug, Default)]
 pub(super) struct Errors {
-    texts: SortedMap<ErrorId, Known>,
-    ids: SortedMap<Arc<str>, ErrorId>,
+    texts: BTreeMap<ErrorId, Known>,
+    ids: BTreeMap<Arc<str>, ErrorId>,
     /// The size of all texts' notes, including their overhead.
     bytes: usize,
     /// The texts whose notes may have to be written or deleted.
-    changed: SortedSet<ErrorId>,
+    changed: BTreeSet<ErrorId>,
 }
 
 impl Errors {
     /// Reads the texts from a log's notes. The caller then counts their uses with [`Self::add_use`], and the next write deletes the unused
     /// ones.
-    pub(super) fn load(stored: &SortedMap<u32, Vec<u8>>) -> Self {
+    pub(super) fn load(stored: &BTreeMap<u32, Vec<u8>>) -> Self {
         let mut errors = Self::default();
         for (id, text) in notes::read_errors(stored) {
             errors.insert(id, text.into()).is_stored = true;
@@ -91,7 +91,7 @@ impl Errors {
     /// Returns the notes to write, or with `None` to delete. `ending` has the error id of each job that the same write finishes, and those
     /// uses no longer count.
     pub(super) fn changes(&self, ending: impl Iterator<Item = ErrorId>) -> Vec<Note> {
-        let mut losses: SortedMap<_, usize> = self.changed.iter().map(|id| (*id, 0)).collect();
+        let mut losses: BTreeMap<_, usize> = self.changed.iter().map(|id| (*id, 0)).collect();
         for id in ending {
             *losses.entry(id).or_default() += 1;
         }

@@ -15,7 +15,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::format::group_notes::{MemberId, ProcessId};
-use crate::sorted::SortedMap;
 use crate::store::owner::queue::JobId;
 
 /// A job that is ready or held.
@@ -34,7 +33,7 @@ pub(crate) struct Selection {
     this_round: BTreeSet<JobId>,
     next_round: BTreeSet<JobId>,
     /// Rounds are not stored. So the first one after a load begins at each source's job that has been due the longest.
-    first_returned: SortedMap<usize, JobId>,
+    first_returned: BTreeMap<usize, JobId>,
     has_started_job: bool,
     /// Whether the job that started last had returned.
     is_turn_of_new: bool,

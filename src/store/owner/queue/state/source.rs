@@ -13,7 +13,7 @@
 //! of notes stays bounded however many records pass.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::sync::Arc;
 
 use super::errors::Errors;
@@ -22,7 +22,6 @@ use crate::format::group_notes::{
     self as notes, Countdown, ErrorId, FIRST_ERROR_PAGE, FIRST_PAGE, HEAD, Head, Job, Note,
     PAGE_JOBS, Phase, REQUEUED,
 };
-use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::clock::FirstSeen;
 use crate::types::Offset;
 
@@ -91,17 +90,17 @@ pub(crate) struct SourceState {
     /// By slot.
     entries: Vec<Entry>,
     /// The phases of the held jobs, which are too large for an entry.
-    held: SortedMap<Slot, Phase>,
+    held: BTreeMap<Slot, Phase>,
     /// The slots in use, in the order of their offsets.
     order: VecDeque<Slot>,
     free: BinaryHeap<Reverse<Slot>>,
-    changed_pages: SortedSet<usize>,
+    changed_pages: BTreeSet<usize>,
     is_head_changed: bool,
     errors: Errors,
     /// Each page has a second note, its *error page*, with the ids of its jobs' last errors. These are the ones to be rewritten.
-    changed_error_pages: SortedSet<usize>,
+    changed_error_pages: BTreeSet<usize>,
     /// The jobs of a partition that were requeued while they were dead in place. The error pages store this.
-    requeued_in_place: SortedSet<Offset>,
+    requeued_in_place: BTreeSet<Offset>,
 }
 
 /// What must be written to store a source.
@@ -120,7 +119,7 @@ fn page_of(slot: Slot) -> usize {
 }
 
 /// The `changed` pages and those of the `slots`, in order.
-fn with_pages_of(changed: &SortedSet<usize>, slots: impl Iterator<Item = Slot>) -> Vec<usize> {
+fn with_pages_of(changed: &BTreeSet<usize>, slots: impl Iterator<Item = Slot>) -> Vec<usize> {
     let mut pages: Vec<_> = changed.iter().copied().chain(slots.map(page_of)).collect();
     pages.sort_unstable();
     pages.dedup();
@@ -138,7 +137,7 @@ fn slot_at(index: usize) -> Slot {
 impl SourceState {
     /// Creates a source in which nothing from the `committed` offset on is finished. `stored` has the notes that exist for the log, and the
     /// next write deletes the pages among them.
-    pub(crate) fn new(committed: Offset, stored: &SortedMap<u32, Vec<u8>>) -> Self {
+    pub(crate) fn new(committed: Offset, stored: &BTreeMap<u32, Vec<u8>>) -> Self {
         Self {
             next: committed,
             changed_pages: notes::pages(stored).map(|(page, _)| page).collect(),
@@ -154,7 +153,7 @@ impl SourceState {
     /// inconsistent.
     pub(crate) fn load(
         committed: Offset,
-        stored: &SortedMap<u32, Vec<u8>>,
+        stored: &BTreeMap<u32, Vec<u8>>,
         log: &LogIdentity,
         end: Offset,
     ) -> Option<Self> {
@@ -189,7 +188,7 @@ impl SourceState {
 
     /// Gives the jobs their stored errors. An error page that names a job which no longer exists is marked to be rewritten. That happens
     /// because klog 0.4.0 finishes jobs without updating the error pages.
-    fn load_errors(&mut self, stored: &SortedMap<u32, Vec<u8>>) {
+    fn load_errors(&mut self, stored: &BTreeMap<u32, Vec<u8>>) {
         self.errors = Errors::load(stored);
         for (page, value) in notes::error_pages(stored) {
             let listed = notes::parse_error_page(value);

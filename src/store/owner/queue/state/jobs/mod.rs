@@ -15,7 +15,7 @@
 #[cfg(debug_assertions)]
 mod recount;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +27,6 @@ use super::source::{SourceState, is_dead};
 use crate::format::group_notes::{
     Countdown, Extras, Job, MemberId, Phase, ProcessId, ProvisionalStart,
 };
-use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::store::owner::clock::Now;
 use crate::store::owner::queue::{JobId, Source, TokenState};
 use crate::store::owner::topics::Counters;
@@ -65,13 +64,13 @@ pub(crate) struct Jobs {
     deadlines: Deadlines,
     selection: Selection,
     /// The jobs in [`Phase::Failed`], with their last errors.
-    failed: SortedMap<JobId, Arc<str>>,
+    failed: BTreeMap<JobId, Arc<str>>,
     /// How many jobs are in [`Phase::Letter`].
     letters: usize,
     /// The delayed jobs that wait for space, each with the monotonic time before which its delay does not end. It is not stored.
     deferred: BTreeMap<JobId, i64>,
     /// The jobs whose process has died once.
-    died: SortedSet<JobId>,
+    died: BTreeSet<JobId>,
     /// The failures that [`Self::take_failures`] has not returned yet.
     unreported: Vec<Failure>,
     /// The text of the latest error. Consecutive equal errors share it, even if their source has no space to keep it.
@@ -109,7 +108,7 @@ impl Jobs {
         // The order within a key is not stored, and offsets do not determine it: a requeued job may have started before an earlier one. So
         // a running job comes first, then the jobs that have had an attempt, and then the others.
         let mut slots = jobs.slots();
-        slots.order_by_key(
+        slots.sort_by_key(
             |slot| match jobs.at(*slot).map(|job| (job.phase, job.attempts)) {
                 Some((Phase::Held { .. }, _)) => 0,
                 Some((Phase::Waiting, 0)) => 2,
@@ -199,7 +198,7 @@ impl Jobs {
     }
 
     /// The dead jobs that are not in the dead-letter queue yet, with their last errors.
-    pub(in crate::store::owner::queue) fn failed(&self) -> &SortedMap<JobId, Arc<str>> {
+    pub(in crate::store::owner::queue) fn failed(&self) -> &BTreeMap<JobId, Arc<str>> {
         &self.failed
     }
 
@@ -439,7 +438,7 @@ impl Jobs {
     }
 
     /// Takes back the jobs that a member holds apart from `kept`, without counting their attempts. Returns whether there were any.
-    pub(crate) fn release_except(&mut self, member: MemberId, kept: &SortedSet<JobId>) -> bool {
+    pub(crate) fn release_except(&mut self, member: MemberId, kept: &BTreeSet<JobId>) -> bool {
         let mut released = self.selection.held_by(member);
         released.retain(|id| !kept.contains(id));
         for id in &released {
