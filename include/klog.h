@@ -2090,8 +2090,7 @@ klog_status klog_txn_close(klog_txn txn);
  * of that key will start after the call. stored receives 1, or 0 if the record was dropped. A running or dead job does
  * not count, and in doubt the record is stored.
  *
- * The record needs a key. The call waits and fails as klog_store_send does. Under an owner of klog 0.5.0 it returns
- * KLOG_ERR_UNSUPPORTED.
+ * The record needs a key. The call waits and fails as klog_store_send does.
  *
  * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
  *
@@ -2290,8 +2289,8 @@ typedef struct {
 
 /**
  * Asks whether a job was taken from its worker, as by klog_store_retry_jobs or klog_store_discard_jobs, so that a long
- * handler can stop. revoked receives 1 or 0. It is 0 once the worker has answered the job, from a second before its time
- * limit on, and if the owner runs klog 0.5.0 or earlier.
+ * handler can stop. revoked receives 1 or 0. It is 0 once the worker has answered the job, and from a second before its time
+ * limit on.
  *
  * From the time limit on, pass KLOG_CALL_IN_HANDLER. revoked is then 1 once the attempt is over for any reason. That may be
  * later than by the caller's clock, because the time in which the owner could not answer does not count.

@@ -96,7 +96,7 @@ func parseStoreStatus(all string) DetailedStatus {
 		switch l := storeLine(fields(line)); l[0] {
 		case "store":
 			status.Bytes, status.MaxBytes, status.OwnerPID = l.number(1), l.number(2), int(l.number(3))
-			if len(l) > 4 && l.number(4) >= 0 {
+			if l.number(4) >= 0 {
 				status.FullRatio = float64(l.number(4)) / 1000
 			}
 		case "topic":
@@ -127,11 +127,7 @@ type storeLine []string
 // name restores the valid name "-", which fields reads as empty.
 func (l storeLine) name(i int) string { return cmp.Or(l[i], "-") }
 
-// number returns 0 for a trailing field that an older library does not write.
 func (l storeLine) number(i int) int64 {
-	if i >= len(l) {
-		return 0
-	}
 	value, _ := strconv.ParseInt(l[i], 10, 64)
 	return value
 }

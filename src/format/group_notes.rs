@@ -45,9 +45,9 @@ use super::varint::{read_varlong, write_varlong};
 use crate::types::Offset;
 
 const VERSION: u8 = 1;
-/// klog 0.4.0 takes a note of this version for an absent [`Active`] member.
+/// The version of a note with [`Extras`].
 const EXTRAS_VERSION: u8 = 2;
-/// [`Extras`] with a [`ProvisionalStart`]. klog 0.5.0 ignores them.
+/// [`Extras`] with a [`ProvisionalStart`].
 const PROVISIONAL_VERSION: u8 = 3;
 
 /// The number of the [`Head`]. It is valid only directly after the group's latest commit.
@@ -56,7 +56,7 @@ pub(crate) const HEAD: u32 = 0;
 pub(crate) const ACTIVE: u32 = 1;
 /// The number of the first page of [`Job`]s.
 pub(crate) const FIRST_PAGE: u32 = 2;
-/// The number of the note that has the [`ErrorId`]s of the first page's jobs. klog 0.4.0 sees no note from here on.
+/// The number of the note that has the [`ErrorId`]s of the first page's jobs.
 pub(crate) const FIRST_ERROR_PAGE: u32 = 1 << 16;
 /// This plus an [`ErrorId`] is the number of the error's text.
 pub(crate) const FIRST_ERROR: u32 = 2 << 16;
@@ -76,13 +76,13 @@ pub(crate) type Note = (u32, Option<Vec<u8>>);
 
 /// Names the text of an error among a group's notes in one partition.
 pub(crate) type ErrorId = NonZeroU16;
-/// An id without a text. In an error page it marks a job that was requeued before it had a dead letter. klog 0.5.0 drops such an entry.
+/// An id without a text. In an error page it marks a job that was requeued before it had a dead letter.
 pub(crate) const REQUEUED: ErrorId = ErrorId::MAX;
 
 /// A subscription.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct MemberId {
-    /// The random id of its store handle. The handles of one process share the upper half, except with klog 0.5.0 and earlier.
+    /// The random id of its store handle. The handles of one process share the upper half.
     pub(crate) session: u64,
     pub(crate) number: u32,
 }
@@ -175,8 +175,7 @@ pub(crate) enum Phase {
     },
     /// It becomes a dead letter as soon as that can be stored.
     Failed,
-    /// A dead letter before one that was retried or discarded. It is stored as a failed job without attempts, which klog 0.4.0
-    /// makes a dead letter again.
+    /// A dead letter before one that was retried or discarded. It is stored as a failed job without attempts.
     Letter,
 }
 

@@ -15,7 +15,7 @@ pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const KEY_TYPE: i16 = 1;
 /// The type of a note's key: "kl", far from the types that Kafka assigns.
 const NOTE_KEY_TYPE: i16 = 0x6b6c;
-/// The type of a note whose number needs more than 16 bits. klog 0.4.0 ignores it.
+/// The type of a note whose number needs more than 16 bits.
 const WIDE_NOTE_KEY_TYPE: i16 = 0x6b6d;
 /// The last version without a topic id, which a broker would compare with its own.
 const VALUE_VERSION: i16 = 3;

@@ -87,7 +87,7 @@ impl DeletedTopics {
     }
 }
 
-/// The content of `klog.store`. klog 0.5.0 ignores all but the limit, and drops the rest when it changes that.
+/// The content of `klog.store`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreFile {
     /// The size limit.

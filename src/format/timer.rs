@@ -24,9 +24,9 @@ use crate::types::TimestampMs;
 
 pub(crate) const TOPIC: &str = "__klog_timers";
 const VERSION: u8 = 1;
-/// Only a timer with a [`Provisional`] time has this version, which klog 0.5.0 cannot read.
+/// Only a timer with a [`Provisional`] time has this version.
 const PROVISIONAL_VERSION: u8 = 2;
-/// The header that marks a unique send. klog 0.5.0 refuses any addition to the value, but keeps a header when it stores a schedule again.
+/// The header that marks a unique send.
 const UNIQUE_HEADER: &[u8] = b"klog.unique";
 
 type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;

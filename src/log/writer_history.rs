@@ -24,7 +24,7 @@
 //!   report stored sends as lost, and readers in other processes would see the writer of an offset change.
 //! - Continuing the writer after a clean shutdown, or storing the next writer at that shutdown: a restored copy of the directory
 //!   would use the same id as the original, for different records.
-//! - One file for all logs: klog 0.5.0 would not read it, and a copy of a single partition directory would not include it.
+//! - One file for all logs: a copy of a single partition directory would not include it.
 //!
 //! # Running the syncs early
 //!

@@ -48,7 +48,7 @@ fn step_from_value(entry: &str) -> Option<(&str, &str)> {
     })
 }
 
-/// Writes `5/15` as `5-59/15`. That is what gets stored, because klog 0.5.0 reads only this form and may own the store next.
+/// Writes `5/15` as `5-59/15`. Stored schedules have this form, so an unchanged rule compares equal.
 /// Any other expression stays as it is, byte for byte, so that declaring it again keeps its next time.
 pub(super) fn with_explicit_ranges(expression: String) -> String {
     let fields = fields_of(&expression);

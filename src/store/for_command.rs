@@ -46,8 +46,7 @@ pub fn key_reader(logs: &[Arc<Log>], batch_bytes_max: usize, is_reverse: bool) -
 /// The status as the running owner of the store in `dir` sees it. Only that process knows what blocks its workers. Returns `None` if
 /// there is no such owner to ask, and fails if it does not answer soon.
 pub fn status_of_owner(dir: &Path) -> Result<Option<Status>> {
-    match ask(dir, &[Request::StatusWithFigures, Request::Status])? {
-        Some(Reply::StatusWithFigures(status, figures)) => Ok(Some(figures.added_to(status))),
+    match ask(dir, &Request::Status)? {
         Some(Reply::Status(status)) => Ok(Some(status)),
         _ => Ok(None),
     }
@@ -55,16 +54,16 @@ pub fn status_of_owner(dir: &Path) -> Result<Option<Status>> {
 
 /// As [`status_of_owner`], for the metrics.
 pub fn metrics_of_owner(dir: &Path) -> Result<Option<String>> {
-    match ask(dir, &[Request::Metrics])? {
+    match ask(dir, &Request::Metrics)? {
         Some(Reply::Text(text)) => Ok(Some(text)),
         _ => Ok(None),
     }
 }
 
 /// Fails only if there is an owner that does not answer.
-fn ask(dir: &Path, requests: &[Request]) -> Result<Option<Reply>> {
+fn ask(dir: &Path, request: &Request) -> Result<Option<Reply>> {
     let host = host_without_threads(Arc::new(RealFs), dir);
-    match host.and_then(|host| ask_owner(&host, requests)) {
+    match host.and_then(|host| ask_owner(&host, request)) {
         Err(e) if e.kind() != ErrorKind::TimedOut => Ok(None),
         answer => answer,
     }

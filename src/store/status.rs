@@ -70,7 +70,7 @@ pub struct GroupStatus {
     pub oldest_age_ms: Option<u64>,
     /// What keeps the group from continuing.
     pub blocked: Option<String>,
-    /// How long the oldest waiting record has been due. This and the counters are 0 if an earlier release owns the store.
+    /// How long the oldest waiting record has been due.
     pub oldest_due_ms: u64,
     /// The jobs that its members have acknowledged since the present owner started. A group that reads in order counts offsets.
     pub finished_jobs: u64,

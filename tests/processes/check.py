@@ -128,7 +128,7 @@ def repeated(ids: list[str]) -> list[str]:
     return [one for one, count in Counter(ids).items() if count > 1]
 
 
-def check(lines: dict[str, list[str]], kill: bool, has_receipts: bool = True) -> None:
+def check(lines: dict[str, list[str]], kill: bool) -> None:
     ledger = set(lines["ledger"])
     assert not lines["failed"], lines["failed"]
     assert not repeated(lines["ledger"]), f"stored or applied twice: {repeated(lines['ledger'])}"
@@ -141,7 +141,7 @@ def check(lines: dict[str, list[str]], kill: bool, has_receipts: bool = True) ->
         balances[amount // 3 % 10] += amount
     assert list(map(int, lines["balance"])) == balances, (lines["balance"], balances)
     unknown = lines["unknown"] + lines["unknown-transfer"]
-    assert not unknown or kill and not has_receipts, f"unknown outcomes: {unknown}"
+    assert not unknown, f"unknown outcomes: {unknown}"
     if not kill:
         assert not repeated(lines["ran"]), f"ran twice: {repeated(lines['ran'])}"
 

@@ -10,7 +10,7 @@ use klog::config::ConfigSet;
 use klog::io::sim::{Fault, OpKind};
 use klog::log::WriteDurability;
 use klog::manager::{Manager, ManagerOptions};
-use klog::store::{Message, Nack, SimProcess, StoreOptions};
+use klog::store::{Message, Nack, SimProcess};
 use klog::{CancelToken, ErrorKind, Offset, Patience, Store, TopicPartition};
 
 use crate::setup::*;
@@ -119,22 +119,6 @@ fn a_job_that_cannot_be_read_does_not_fail_the_acknowledgement() {
     assert_eq!(
         (text(&next), next.attempt, group_status(process.store()).lag),
         ("b", 1, 1)
-    );
-}
-
-#[test]
-fn an_older_owner_gets_an_ordinary_acknowledgement() {
-    let sim = Sim::new();
-    let _owner = sim.machine.start_old(&StoreOptions::default()).unwrap();
-    let client = sim.start();
-    let topic = client.store().topic("q", Queue).unwrap();
-    send(&topic, "a b");
-    let jobs = worker(&topic, &retries(5, 0));
-    let job = jobs.receive(NOW).unwrap();
-    assert_eq!(jobs.ack_and_receive(&[job.token]).unwrap(), []);
-    assert_eq!(
-        (group_status(client.store()).lag, texts(&drain(&jobs))),
-        (1, "b".to_owned())
     );
 }
 

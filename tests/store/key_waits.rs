@@ -150,15 +150,6 @@ fn it_names_what_cannot_be_waited_for() {
         );
         assert_eq!(key_waits(store), 0);
     });
-    let sim = Sim::new();
-    let _old = sim.machine.start_old(&StoreOptions::default()).unwrap();
-    let client = sim.start();
-    client.store().topic("t", Table).unwrap();
-    fails(
-        repeat_wait(&client),
-        ErrorKind::Unsupported,
-        "wait for a key",
-    );
 }
 
 #[test]

@@ -249,7 +249,7 @@ fn a_doubtful_cron_expression_is_accepted_with_a_warning_in_the_callers_process(
     let [job] = &scheduled(&queue)[..] else {
         panic!("one schedule is pending");
     };
-    // The simulated clock starts on the hour. Earlier releases read this form.
+    // The simulated clock starts on the hour.
     assert_eq!(job.due_ms, Some(sim.now().0 + 5 * 60_000));
     assert_eq!(job.schedule.as_deref(), Some("5-59/15 * * * * Asia/Tokyo"));
     assert!(warnings_about("Asia/Tokyo").is_empty());

@@ -1,9 +1,7 @@
 //! A job that cannot store its output backs off, says so, and continues once there is space.
 
 use klog::TopicKind::{self, History, Queue, Ring, Table};
-use klog::store::{
-    Message, Nack, Retries, Setting, SimProcess, StoreOptions, Subscription, Topic, admin,
-};
+use klog::store::{Message, Nack, Retries, Setting, SimProcess, Subscription, Topic, admin};
 use klog::{Patience, Store};
 
 use crate::setup::*;
@@ -203,20 +201,4 @@ fn jobs_wait_until_the_store_has_space() {
             application.assert_resumes(&what);
         }
     }
-}
-
-#[test]
-fn an_earlier_owner_postpones_the_job() {
-    let sim = Sim::new();
-    let _owner = sim.machine.start_old(&StoreOptions::default()).unwrap();
-    let process = sim.start();
-    let queue = process.store().topic("q", Queue).unwrap();
-    send(&queue, "a");
-    let member = worker(&queue, &retries(1, 0));
-    let token = member.receive(NOW).unwrap().token;
-    let nack = Nack::AwaitSpace("full".into());
-    process.store().nack(token, nack, NOW).unwrap();
-    assert_eq!(drain(&member), []);
-    sim.clock.advance(1000);
-    assert_eq!(member.receive(NOW).unwrap().attempt, 1);
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
-use klog::TopicKind::{History, Queue};
+use klog::TopicKind::Queue;
 use klog::io::{FileSystem, OpenMode, RealFs};
 use klog::store::{Setting, Start, StoreOptions};
 use klog::{BackupOptions, ErrorKind, Offset, Store};
@@ -106,35 +106,6 @@ fn salvage_finds_the_corruption_that_a_takeover_has_skipped() {
         let salvager = Store::open_with(&dir, &salvaging(), &soon()).unwrap();
         assert_eq!(read(&salvager.named("h")).len(), 59);
     }
-}
-
-#[test]
-fn an_older_owner_fails_only_what_it_cannot_do() {
-    let sim = Sim::new();
-    let owner = sim.machine.start_old(&StoreOptions::default()).unwrap();
-    let mut options = salvaging();
-    options.defer_sync = true;
-    let client = sim.start_with(options);
-    send(&client.store().topic("q", Queue).unwrap(), "a b c");
-    client.store().close().unwrap();
-    drop(owner);
-    let segment = Path::new("/data/q-0/00000000000000000000.log");
-    sim.fs
-        .open(segment, OpenMode::ReadWrite)
-        .unwrap()
-        .write_at(b"!", 135)
-        .unwrap();
-    sim.fs
-        .remove_file(Path::new("/data/.kafka_cleanshutdown"))
-        .unwrap();
-    let _owner = sim.machine.start_old(&StoreOptions::default()).unwrap();
-    let refused = sim.machine.start(&salvaging()).map(drop);
-    fails(
-        refused,
-        ErrorKind::Unsupported,
-        "earlier release of klog, which cannot salvage",
-    );
-    send(&sim.start().store().topic("h", History).unwrap(), "a");
 }
 
 #[test]

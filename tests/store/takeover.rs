@@ -5,7 +5,7 @@ use std::sync::Arc;
 use klog::TopicKind::{History, Queue, Table};
 use klog::format::builder::BatchOptions;
 use klog::io::sim::{Fault, OpKind};
-use klog::store::{Message, Nack, Position, SimMishap, SimProcess, StoreOptions, admin};
+use klog::store::{Message, Nack, Position, SimMishap, SimProcess, admin};
 use klog::{Access, BatchBuilder, CleanOptions, ErrorKind, Offset, Roll, Store, TopicPartition};
 
 use crate::setup::*;
@@ -215,9 +215,7 @@ fn without_proof_the_outcome_is_unknown() {
         // Another process is the owner, so that the client need not wait for a restore to go on.
         std::mem::forget(sim.start());
     };
-    let old_owner =
-        |sim: &Sim| std::mem::forget(sim.machine.start_old(&StoreOptions::default()).unwrap());
-    for others in [recreate, remove_session_files, old_owner] {
+    for others in [recreate, remove_session_files] {
         let mut results = with_a_paused_client(others, |store| store.named("t").send("k", "v"));
         assert!(
             results

@@ -374,18 +374,6 @@ fn a_unique_schedule_does_not_pile_up() {
     assert_eq!(pass(&process), 5);
 }
 
-#[test]
-fn an_owner_of_an_earlier_release_refuses_unique_sends() {
-    let sim = Sim::new();
-    let _owner = sim.machine.start_old(&StoreOptions::default()).unwrap();
-    let process = sim.start();
-    let (queue, record) = (queue_with(process.store(), &[]), Message::new("a", ""));
-    let sent = queue.send_unique(record.clone(), NOW);
-    fails(sent, ErrorKind::Unsupported, "unique");
-    let set = queue.send_later_unique(record, When::After(Duration::ZERO), None, NOW);
-    fails(set, ErrorKind::Unsupported, "unique");
-}
-
 /// Where a job is in one group.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum State {

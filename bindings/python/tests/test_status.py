@@ -20,14 +20,13 @@ def group_metrics(status: klog.Status) -> tuple[int, ...]:
     return group.oldest_due_ms, group.finished_jobs, group.failed_attempts, group.dead_letters
 
 
-@pytest.mark.parametrize(("fields", "ratio"), [("", None), ("\t-1", None), ("\t0", 0), ("\t725\tlater", 0.725)])
+@pytest.mark.parametrize(("fields", "ratio"), [("\t-1", None), ("\t0", 0), ("\t725\tlater", 0.725)])
 def test_the_full_ratio_is_parsed(fields: str, ratio: float | None) -> None:
-    assert status_with(fields, "").full_ratio == ratio
+    assert status_with(fields, "\t0\t0\t0\t0").full_ratio == ratio
 
 
 def test_the_metrics_of_a_group_are_parsed_and_pickled() -> None:
-    assert group_metrics(status_with("", "")) == (0, 0, 0, 0)
-    status = status_with("", "\t8\t9\t10\t11\tlater")
+    status = status_with("\t-1", "\t8\t9\t10\t11\tlater")
     assert group_metrics(status) == group_metrics(pickle.loads(pickle.dumps(status))) == (8, 9, 10, 11)
 
 

@@ -41,15 +41,8 @@ impl Attention {
             None
         });
         let status = of_owner.map_or_else(|| files.status(&Patience::ENDLESS), Ok)?;
-        // An earlier release does not say how full its store is.
-        let counted = status
-            .full_ratio()
-            .is_none()
-            .then(|| files.status(&Patience::ENDLESS).ok())
-            .flatten();
-        let counted = counted.as_ref().unwrap_or(&status);
-        let full_ratio = counted.full_ratio();
-        if let Some(ratio) = full_ratio.filter(|_| is_nearly_full(counted)) {
+        let full_ratio = status.full_ratio();
+        if let Some(ratio) = full_ratio.filter(|_| is_nearly_full(&status)) {
             findings.push(nearly_full(dir, &status, ratio));
         }
         if let Some(free) = free_inodes(dir).filter(|free| *free < INODES_MIN) {

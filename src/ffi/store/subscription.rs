@@ -368,8 +368,8 @@ pub extern "C" fn klog_store_nack(
 }
 
 /// Asks whether a job was taken from its worker, as by klog_store_retry_jobs or klog_store_discard_jobs, so that a long
-/// handler can stop. revoked receives 1 or 0. It is 0 once the worker has answered the job, from a second before its time
-/// limit on, and if the owner runs klog 0.5.0 or earlier.
+/// handler can stop. revoked receives 1 or 0. It is 0 once the worker has answered the job, and from a second before its time
+/// limit on.
 ///
 /// From the time limit on, pass KLOG_CALL_IN_HANDLER. revoked is then 1 once the attempt is over for any reason. That may be
 /// later than by the caller's clock, because the time in which the owner could not answer does not count.

@@ -20,8 +20,7 @@ fn from_pointer(record: *const klog_record) -> Result<Message> {
 /// of that key will start after the call. stored receives 1, or 0 if the record was dropped. A running or dead job does
 /// not count, and in doubt the record is stored.
 ///
-/// The record needs a key. The call waits and fails as klog_store_send does. Under an owner of klog 0.5.0 it returns
-/// KLOG_ERR_UNSUPPORTED.
+/// The record needs a key. The call waits and fails as klog_store_send does.
 ///
 /// A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
 ///

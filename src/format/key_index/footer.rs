@@ -7,7 +7,7 @@ use crate::format::varint::{read_varlong, write_varlong};
 use crate::types::Offset;
 
 const MAGIC: &[u8] = b"klogkeys";
-/// A file of any other version is rebuilt. A run without gaps has the first version, so that klog 0.5.0 can use it.
+/// A file of any other version is rebuilt.
 const VERSION_WITHOUT_GAPS: u32 = 1;
 const VERSION_WITH_GAPS: u32 = 2;
 /// The length of the footer, the version and the magic.

@@ -10,7 +10,7 @@ use crate::io::sync::Mutex;
 use crate::io::{Deadline, FileSystem, thread};
 use crate::types::TopicPartition;
 
-/// Many jobs fit into this time. Consumers of earlier releases do not wait, but sync their new file and its directory.
+/// Many jobs fit into this time.
 const VALIDITY: Duration = Duration::from_micros(200);
 
 /// The searches that have recently found no file.

@@ -136,7 +136,7 @@ pub fn reset(topic: &Topic, group: &str, offsets: Vec<(i32, Option<Offset>)>) ->
 }
 
 /// Finishes a group's records below these positions. Unlike [`reset`], it skips requeued jobs too, and leaves the later jobs as they
-/// are. Dead jobs stay dead. UNSUPPORTED if the owner is klog 0.4.0.
+/// are. Dead jobs stay dead.
 pub fn skip(topic: &Topic, group: &str, below: Vec<Position>) -> Result<()> {
     change(
         topic,

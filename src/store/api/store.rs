@@ -22,9 +22,6 @@ use crate::store::owner::Host;
 use crate::store::protocol::{Call, Reply, Request, SPACE, Sender, unexpected_reply};
 use crate::store::{Nack, Position, Status, StoreOptions, Token, TopicOptions};
 
-/// How long a job that lacks space is postponed if the owner runs klog 0.7.0 or earlier.
-const OLDER_OWNER_DELAY: Duration = Duration::from_secs(1);
-
 /// An open store: the topics of one directory. It is thread-safe, and several processes may have the directory open.
 ///
 /// Its clones, topics and subscriptions share it, and dropping the last of them closes it.
@@ -244,12 +241,7 @@ impl Store {
             }
             Nack::AwaitSpace(reason) => {
                 let nack = Nack::AwaitSpace(format!("{reason:.512}"));
-                match self.answer(token, Some(nack), patience) {
-                    Err(e) if e.kind() == ErrorKind::Unsupported => {
-                        self.answer(token, Some(Nack::Postpone(OLDER_OWNER_DELAY)), patience)
-                    }
-                    answered => answered,
-                }
+                self.answer(token, Some(nack), patience)
             }
             nack => self.answer(token, Some(nack), patience),
         }
@@ -284,7 +276,7 @@ impl Store {
     }
 
     /// Whether a job was taken from its worker, as by [`Topic::retry_jobs`] or [`Topic::discard_jobs`], so that its handler can stop.
-    /// It is false once the worker has answered, from a second before its time limit on, and if the owner runs klog 0.5.0 or earlier.
+    /// It is false once the worker has answered, and from a second before its time limit on.
     pub(crate) fn is_revoked(&self, token: Token, patience: &Patience<'_>) -> Result<bool> {
         patience.check()?;
         self.node()
@@ -297,10 +289,10 @@ impl Store {
     pub(crate) fn has_ended(&self, token: Token, patience: &Patience<'_>) -> Result<bool> {
         patience.check()?;
         let member = self.node().member(token.member);
-        match member.and_then(|member| member.has_ended(self.node(), token, patience)) {
+        match member.and_then(|member| member.is_held(self.node(), token, patience)) {
             Err(e) if e.is_io() => Err(Error::new(ErrorKind::TimedOut, e.to_string())),
             Err(e) if !matches!(e.kind(), ErrorKind::TimedOut | ErrorKind::Cancelled) => Ok(true),
-            outcome => outcome,
+            is_held => Ok(!is_held?),
         }
     }
 
@@ -327,12 +319,7 @@ impl Store {
 
     /// Lists the topics and their groups.
     pub fn status(&self, patience: &Patience<'_>) -> Result<Status> {
-        let reply = match self.call(&Request::StatusWithFigures, patience) {
-            Err(e) if e.kind() == ErrorKind::Unsupported => self.call(&Request::Status, patience),
-            reply => reply,
-        };
-        match reply? {
-            Reply::StatusWithFigures(status, figures) => Ok(figures.added_to(status)),
+        match self.call(&Request::Status, patience)? {
             Reply::Status(status) => Ok(status),
             _ => Err(unexpected_reply()),
         }

@@ -191,13 +191,11 @@ impl Member {
             reader: Arc::clone(&self.reader),
             held,
         };
-        match node.call_for(Call::of(&request), Some(self), patience) {
-            Err(e) if e.kind() != ErrorKind::Unsupported => {
-                holdings.tell_again();
-                Err(e)
-            }
-            _ => Ok(()),
+        let told = node.call_for(Call::of(&request), Some(self), patience);
+        if told.is_err() {
+            holdings.tell_again();
         }
+        told.map(drop)
     }
 
     /// The owner has taken an answer to the record.
@@ -274,14 +272,16 @@ impl Member {
         holdings.is_some_and(|held| held.should_be_held(token))
     }
 
-    /// An owner that cannot tell is assumed to agree with this worker.
-    fn is_held(&self, node: &Node, token: Token, patience: &Patience<'_>) -> Result<bool> {
+    pub(super) fn is_held(
+        &self,
+        node: &Node,
+        token: Token,
+        patience: &Patience<'_>,
+    ) -> Result<bool> {
         let reader = Arc::clone(&self.reader);
-        match node.call(&Request::IsHeld { reader, token }, patience) {
-            Ok(Reply::Count(count)) => Ok(count != 0),
-            Ok(_) => Err(unexpected_reply()),
-            Err(e) if e.kind() == ErrorKind::Unsupported => Ok(true),
-            Err(e) => Err(e),
+        match node.call(&Request::IsHeld { reader, token }, patience)? {
+            Reply::Count(count) => Ok(count != 0),
+            _ => Err(unexpected_reply()),
         }
     }
 
@@ -295,18 +295,6 @@ impl Member {
         Ok(self.should_be_held(token)
             && !self.is_held(node, token, patience)?
             && self.should_be_held(token))
-    }
-
-    pub(super) fn has_ended(
-        &self,
-        node: &Node,
-        token: Token,
-        patience: &Patience<'_>,
-    ) -> Result<bool> {
-        let is_held = self.is_held(node, token, patience)?;
-        // An earlier owner ends a time limit only for a worker's next request, which may never come.
-        let is_earlier_owner = node.revision().is_some_and(|revision| revision < 4);
-        Ok(!is_held || is_earlier_owner && !self.should_be_held(token))
     }
 
     pub(super) fn only_job(&self) -> Option<Token> {
@@ -390,9 +378,7 @@ impl Member {
                 Ok(Exchanged::Done(records))
             }
             Ok(_) => Err(unexpected_reply()),
-            Err(e) if matches!(e.kind(), ErrorKind::NotHeld | ErrorKind::Unsupported) => {
-                Ok(Exchanged::Declined)
-            }
+            Err(e) if e.kind() == ErrorKind::NotHeld => Ok(Exchanged::Declined),
             Err(e) => Err(e),
         };
         drop(state);

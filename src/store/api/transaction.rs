@@ -444,7 +444,7 @@ impl Transaction {
             .iter()
             .map(|(member, token)| member.answering(*token))
             .collect();
-        let mut request = Request::Write(std::mem::take(&mut self.write));
+        let request = Request::Write(std::mem::take(&mut self.write));
         let known = std::mem::take(&mut self.known);
         let send_order = std::mem::take(&mut self.send_order);
         self.positions.clear();
@@ -455,22 +455,12 @@ impl Transaction {
             number: self.number,
             may_wait: false,
         };
-        let write = |request: &Request| {
-            let call = Call {
-                views: &views,
-                contender: Some(contender),
-                ..Call::of(request)
-            };
-            self.store.write(call, patience)
+        let call = Call {
+            views: &views,
+            contender: Some(contender),
+            ..Call::of(&request)
         };
-        let mut outcome = write(&request);
-        if outcome
-            .as_ref()
-            .is_err_and(|e| e.kind() == ErrorKind::Unsupported)
-            && omit_restarts(&mut request)
-        {
-            outcome = write(&request);
-        }
+        let outcome = self.store.write(call, patience);
         self.check_own_conflict(outcome.as_ref().err(), &known)?;
         match (outcome.as_ref().map_err(Error::kind), request) {
             (Err(ErrorKind::WouldBlock), Request::Write(write)) => {
@@ -556,21 +546,6 @@ fn is_timeout<T>(outcome: &Result<T>) -> bool {
 pub(super) fn marked(mut record: Message, is_unique: bool) -> Message {
     timer::set_unique(&mut record.headers, is_unique);
     record
-}
-
-/// Prepares a write for an owner that runs klog 0.5.0, under which a schedule keeps its next time. Returns whether that has changed it.
-fn omit_restarts(request: &mut Request) -> bool {
-    let Request::Write(write) = request else {
-        return false;
-    };
-    let has_restarts = write.restarts_schedule();
-    for timer in &mut write.timers {
-        timer.action = match std::mem::replace(&mut timer.action, TimerAction::Keep) {
-            TimerAction::Restart(when, record) => TimerAction::Set(when, record),
-            action => action,
-        };
-    }
-    has_restarts
 }
 
 /// Sorts the positions of a write, which are grouped by topic, into the order of [`Transaction::send_order`].

@@ -10,7 +10,7 @@ use crate::io::sync::{Mutex, MutexGuard};
 use crate::io::{Stopwatch, thread};
 use crate::service::Patience;
 use crate::store::api::Member;
-use crate::store::protocol::{Call, Reply, Request, outcome_unknown, receipt};
+use crate::store::protocol::{Call, Reply, Request, Ticket, outcome_unknown, receipt};
 
 /// How often a call repeats a request that lacks disk space, descriptors or a log.
 const SHORTAGE_PAUSE: Duration = Duration::from_millis(100);
@@ -119,7 +119,7 @@ impl Attempts<'_> {
         let request = self.call.request;
         self.node.check_open()?;
         let outcome = match self.node.link() {
-            Some(link) if link.is_up() => self.submit(&*link, limit)?,
+            Some(link) if link.is_up() => self.submit(&*link, limit),
             _ => Outcome::NotExecuted,
         };
         match outcome {
@@ -161,39 +161,26 @@ impl Attempts<'_> {
         self.find_owner(limit).map(|()| None)
     }
 
-    fn submit(&mut self, link: &dyn Link, limit: &mut Limit<'_>) -> Result<Outcome> {
+    fn submit(&mut self, link: &dyn Link, limit: &mut Limit<'_>) -> Outcome {
         let request = self.call.request;
-        if let Some((_, what)) = request
-            .addition()
-            .filter(|(needed, _)| link.revision() < *needed)
-        {
-            return Err(self.older_owner(what));
+        // A call of the owner's own handle ends with the owner.
+        let needs_ticket = self.is_in_doubt()
+            || !(request.is_repeatable() || link.is_owner() || self.lacks_receipt);
+        let mut ticket = None;
+        if needs_ticket {
+            if self.reservation.is_none() {
+                self.reservation = self.node.presence.reserve(receipt::bytes_for(request));
+            }
+            ticket = self.reservation.as_ref().map(|reservation| Ticket {
+                is_repeated: self.is_repeated,
+                ..reservation.ticket
+            });
         }
-        let call = match link.revision() {
-            0 if self.is_in_doubt() => {
-                return Err(self.older_owner("tell whether its predecessor stored a write"));
-            }
-            0 => Call::of(request),
-            _ => {
-                // A call of the owner's own handle ends with the owner.
-                let needs_ticket = self.is_in_doubt()
-                    || !(request.is_repeatable() || link.is_owner() || self.lacks_receipt);
-                if needs_ticket && self.reservation.is_none() {
-                    self.reservation = self.node.presence.reserve(receipt::bytes_for(request));
-                }
-                let reservation = self.reservation.as_ref().filter(|_| needs_ticket);
-                let mut ticket = reservation.map(|reservation| reservation.ticket);
-                if let Some(ticket) = &mut ticket {
-                    ticket.is_repeated = self.is_repeated;
-                }
-                Call {
-                    ticket,
-                    sender: self.call.sender.filter(|_| link.revision() >= 3),
-                    ..self.call
-                }
-            }
+        let call = Call {
+            ticket,
+            ..self.call
         };
-        Ok(match link.call(call, limit) {
+        match link.call(call, limit) {
             Outcome::Lost(cause) if !request.is_repeatable() && call.ticket.is_none() => {
                 Outcome::Abandoned(cause)
             }
@@ -202,16 +189,7 @@ impl Attempts<'_> {
                 Outcome::Abandoned(cause)
             }
             outcome => outcome,
-        })
-    }
-
-    fn older_owner(&self, what: &str) -> Error {
-        let text = format!(
-            "the owner of the store {} runs an earlier release of klog, which cannot {what}; upgrade or stop that process{}",
-            self.node.host.dir.display(),
-            self.node.owner_clause()
-        );
-        Error::new(ErrorKind::Unsupported, text)
+        }
     }
 
     fn check(&self, limit: &mut Limit<'_>) -> Result<()> {

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use super::Inbox;
 use super::connection::{CHUNK_BYTES, Incoming};
-use super::link::{INSPECTION, Limit, Link, Outcome, negotiate};
+use super::link::{INSPECTION, Limit, Link, Outcome, check_revision};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::socket::{EagerPoll, Interest, Socket, poll};
@@ -27,7 +27,6 @@ pub(super) struct Client {
     dir: PathBuf,
     /// The owner's process id.
     process: u32,
-    revision: OnceLock<u32>,
     /// Held while a frame is written.
     writing: Mutex<()>,
     calls: Mutex<Calls>,
@@ -152,7 +151,6 @@ impl Client {
             socket,
             dir: host.dir.clone(),
             process: greeting.process,
-            revision: OnceLock::new(),
             writing: Mutex::default(),
             calls: Mutex::new(Calls {
                 last_number: 0,
@@ -177,12 +175,10 @@ impl Client {
         }
         let own = Arc::clone(&client);
         *client.listener.lock() = Some(thread::spawn("klog-client", move || own.listen())?);
-        let negotiated = negotiate(&*client, limit);
-        let Ok(Some(revision)) = negotiated else {
-            return client.close(true).and(negotiated).map(|_| None);
-        };
-        client.revision.get_or_init(|| revision);
-        Ok(Some(client))
+        match check_revision(&*client, client.process, limit) {
+            Ok(true) => Ok(Some(client)),
+            refused => client.close(true).and(refused).map(|_| None),
+        }
     }
 
     /// Reads what arrives while no call does, until the connection ends.
@@ -392,16 +388,9 @@ impl Link for Client {
         outcome
     }
 
-    fn revision(&self) -> u32 {
-        self.revision.get().copied().unwrap_or(0)
-    }
-
     fn give_up(&self) {
-        // An owner of revision 0 would execute the request all the same, and could not tell the outcome of the others.
-        if self.revision() > 0 {
-            self.calls.lock().has_ended = true;
-            self.socket.shut_down();
-        }
+        self.calls.lock().has_ended = true;
+        self.socket.shut_down();
     }
 
     fn is_up(&self) -> bool {

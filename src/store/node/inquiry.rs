@@ -9,14 +9,12 @@ use crate::store::StoreOptions;
 use crate::store::owner::Host;
 use crate::store::protocol::{Call, Hello, Reply, Request, VERSION};
 
-const REVISION_MIN: u32 = 2;
 /// A health check must not wait long for an owner that hangs.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Asks the first of the `requests` that the owner knows. Returns `None` without an owner of at least 0.6.0, because an earlier one lacks
-/// figures that the files show. Fails with TIMED_OUT if the owner does not answer.
-pub(in crate::store) fn ask_owner(host: &Host, requests: &[Request]) -> Result<Option<Reply>> {
+/// Returns `None` without an owner. Fails with TIMED_OUT if the owner does not answer.
+pub(in crate::store) fn ask_owner(host: &Host, request: &Request) -> Result<Option<Reply>> {
     let inbox = Inbox::new(&StoreOptions::default(), &host.bell)?;
     let hello = Hello {
         version: VERSION,
@@ -28,21 +26,11 @@ pub(in crate::store) fn ask_owner(host: &Host, requests: &[Request]) -> Result<O
     let Some(link) = Sockets.connect(host, &hello, &inbox, &mut limit)? else {
         return Ok(None);
     };
-    let is_known = |request: &&Request| {
-        link.revision()
-            >= request
-                .addition()
-                .map_or(REVISION_MIN, |(needed, _)| needed)
-    };
-    let mut limit = Limit::within(REPLY_TIMEOUT);
-    let outcome = requests
-        .iter()
-        .find(is_known)
-        .map(|request| link.call(Call::of(request), &mut limit));
+    let outcome = link.call(Call::of(request), &mut Limit::within(REPLY_TIMEOUT));
     link.close(true)?;
     match outcome {
-        Some(Outcome::Replied(reply)) => Ok(reply.ok()),
-        Some(Outcome::Unsent(error) | Outcome::Abandoned(error)) => Err(error),
-        _ => Ok(None),
+        Outcome::Replied(reply) => Ok(reply.ok()),
+        Outcome::Unsent(error) | Outcome::Abandoned(error) => Err(error),
+        Outcome::NotExecuted | Outcome::Lost(_) => Ok(None),
     }
 }

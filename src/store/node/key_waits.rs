@@ -245,8 +245,7 @@ impl Node {
         let until_closed = Patience::ENDLESS.ended_by(&self.inbox.ending);
         for numbers in ended.chunks(ENDED_MAX) {
             let request = Request::EndKeyWaits(numbers.to_vec());
-            let needed = request.addition().map_or(0, |(revision, _)| revision);
-            let Some(link) = self.link().filter(|link| link.revision() >= needed) else {
+            let Some(link) = self.link() else {
                 return;
             };
             if let Outcome::Unsent(_) =

@@ -12,7 +12,7 @@ use crate::io::fork::PerProcess;
 use crate::io::{Deadline, FileLock};
 use crate::service::Patience;
 use crate::store::owner::{Engine, Host};
-use crate::store::protocol::{Call, Hello, REVISION, Reply, Request, random_id, unexpected_reply};
+use crate::store::protocol::{Call, Hello, REVISION, Reply, Request, random_id};
 
 /// How often a handle checks its session file, and the owner also its socket and its logs.
 pub(super) const INSPECTION: Duration = Duration::from_secs(1);
@@ -36,8 +36,6 @@ pub(in crate::store) enum Outcome {
 
 pub(in crate::store) trait Link: Send + Sync {
     fn call(&self, call: Call<'_>, limit: &mut Limit<'_>) -> Outcome;
-    /// The revision of the protocol that both sides know.
-    fn revision(&self) -> u32;
     fn is_up(&self) -> bool;
     fn is_owner(&self) -> bool {
         false
@@ -192,15 +190,26 @@ impl<'p> Limit<'p> {
     }
 }
 
-/// Asks a new connection for its revision. Returns `None` if it has ended.
-pub(super) fn negotiate(link: &dyn Link, limit: &mut Limit<'_>) -> Result<Option<u32>> {
+/// Makes the first call of a new connection to the process `owner`. Returns false if the connection has ended.
+pub(super) fn check_revision(link: &dyn Link, owner: u32, limit: &mut Limit<'_>) -> Result<bool> {
     match link.call(Call::of(&Request::Negotiate { revision: REVISION }), limit) {
-        Outcome::Replied(Ok(Reply::Count(revision))) => {
-            Ok(Some(REVISION.min(revision.try_into().unwrap_or(u32::MAX))))
+        Outcome::Replied(Ok(Reply::Count(revision))) if revision == u64::from(REVISION) => Ok(true),
+        Outcome::Replied(Ok(_)) => Err(other_release(owner)),
+        // An owner that cannot decode the request has another revision too.
+        Outcome::Replied(Err(e)) if e.kind() == ErrorKind::InvalidArgument => {
+            Err(other_release(owner))
         }
-        Outcome::Replied(Err(e)) if e.kind() == ErrorKind::InvalidArgument => Ok(Some(0)),
-        Outcome::Replied(reply) => Err(reply.err().unwrap_or_else(unexpected_reply)),
-        Outcome::Unsent(cause) | Outcome::Abandoned(cause) => Err(cause),
-        Outcome::NotExecuted | Outcome::Lost(_) => Ok(None),
+        Outcome::Replied(Err(cause)) | Outcome::Unsent(cause) | Outcome::Abandoned(cause) => {
+            Err(cause)
+        }
+        Outcome::NotExecuted | Outcome::Lost(_) => Ok(false),
     }
+}
+
+/// What a client gets from the process `owner` if their revisions differ.
+pub(super) fn other_release(owner: u32) -> Error {
+    let text = format!(
+        "process {owner} owns the store, and runs a release of klog that cannot share it with this process; stop process {owner}, or use its release"
+    );
+    Error::new(ErrorKind::Unsupported, text)
 }

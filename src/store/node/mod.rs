@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use super::api::Member;
 use super::owner::{Host, Warnings, is_brokers};
-use super::protocol::{Hello, Reply, Request, VERSION};
+use super::protocol::{Hello, Request, VERSION};
 use super::{Setting, StoreOptions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
@@ -191,7 +191,7 @@ impl Node {
             )?;
         }
         if self.options.salvage && !is_owner {
-            self.ask_for_salvage(patience)?;
+            self.call(&Request::Salvage, patience)?;
         }
         if let (Some(stored), Setting::Limit(stated)) = (stored, limit)
             && stated < stored
@@ -199,20 +199,6 @@ impl Node {
             self.warnings.warn(format_args!("the size limit is lowered from {stored} to {stated} bytes, as this program states; omit it to keep an operator's"));
         }
         Ok(())
-    }
-
-    /// An owner that cannot salvage fails the open only if a topic needs that.
-    fn ask_for_salvage(&self, patience: &Patience<'_>) -> Result<()> {
-        let refusal = match self.call(&Request::Salvage, patience) {
-            Err(e) if e.kind() == ErrorKind::Unsupported => e,
-            reply => return reply.map(drop),
-        };
-        match self.call(&Request::Status, patience)? {
-            Reply::Status(status) if status.topics.iter().all(|topic| topic.error.is_none()) => {
-                Ok(())
-            }
-            _ => Err(refusal),
-        }
     }
 
     /// Whether it takes part in elections and recovers from failures. A read-only handle and the command's do neither.
@@ -273,11 +259,6 @@ impl Node {
     /// Rises before another link takes calls.
     pub(super) fn links(&self) -> u64 {
         self.links.load(SeqCst)
-    }
-
-    /// The revision of the protocol that the present link uses.
-    pub(super) fn revision(&self) -> Option<u32> {
-        self.link().map(|link| link.revision())
     }
 
     pub(super) fn is_linked(&self) -> bool {
@@ -372,17 +353,6 @@ impl Node {
         if self.heals() {
             // Calls work without a session file, and a subscription with a group reports the error.
             let _ = self.presence.renew();
-        }
-        let timers = self
-            .host
-            .dir
-            .join(format!("{}-0", crate::format::timer::TOPIC));
-        if link.revision() == 0 && self.host.fs.stat(&timers).is_ok() {
-            self.warnings.warn(format_args!(
-                "the owner of the store {} runs klog 0.4.0, so scheduled sends wait until that process ends{}",
-                self.host.dir.display(),
-                self.owner_clause()
-            ));
         }
         self.links.fetch_add(1, SeqCst);
         *self.link.write() = Some(link);

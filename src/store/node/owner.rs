@@ -11,7 +11,7 @@ use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::sync::Mutex;
 use crate::io::{Deadline, FileIdentity, FileLock, borrowing_reserve, remove_file_if_exists};
 use crate::store::owner::{Engine, Session};
-use crate::store::protocol::{Call, REVISION};
+use crate::store::protocol::Call;
 
 /// Another process holds the owner lock only until it finds the directory locked.
 const LOCK_RETRY: Duration = Duration::from_millis(20);
@@ -170,10 +170,6 @@ impl Link for Owner {
         self.engine
             .execute(&self.session, call)
             .map_or(Outcome::NotExecuted, Outcome::Replied)
-    }
-
-    fn revision(&self) -> u32 {
-        REVISION
     }
 
     fn is_up(&self) -> bool {

@@ -16,7 +16,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::connection::{CHUNK_BYTES, Incoming, Outgoing};
-use super::link::Listener;
+use super::link::{Listener, other_release};
 use super::relay::{Relay, Streak};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
@@ -27,7 +27,7 @@ use crate::io::{Deadline, EventFd, FileIdentity, FileSystem, default_max_open, t
 use crate::store::owner::{Engine, Host, Peer, Session};
 use crate::store::protocol::wire::{Wire, decode, first_number};
 use crate::store::protocol::{
-    Greeting, Hello, OwnedCall, REQUEST_BYTES_MAX, Request, Response, VERSION,
+    Greeting, Hello, OwnedCall, REQUEST_BYTES_MAX, REVISION, Request, Response, VERSION,
 };
 
 const CONNECTIONS_MAX: usize = 1024;
@@ -119,6 +119,8 @@ struct Connection {
     /// Kept while the session's earlier connection has requests running.
     hello: Option<Hello>,
     session: Option<Arc<Session>>,
+    /// Whether the client has stated this revision of the protocol. No other request is executed before that.
+    has_same_revision: bool,
     deadline: Deadline,
     has_said_goodbye: bool,
 }
@@ -230,12 +232,20 @@ impl Connection {
                 }
                 continue;
             };
-            match self
-                .incoming
-                .take(|frame| decode(frame, REQUEST_BYTES_MAX).ok_or_else(|| first_number(frame)))
-            {
+            match self.incoming.take(|frame| {
+                decode::<(u64, OwnedCall)>(frame, REQUEST_BYTES_MAX)
+                    .ok_or_else(|| first_number(frame))
+            }) {
                 None => return,
                 Some(Ok(((number, call), bytes))) => {
+                    if let Request::Negotiate { revision } = call.request {
+                        self.has_same_revision = revision == REVISION;
+                    }
+                    if !self.has_same_revision {
+                        let refusal = other_release(std::process::id());
+                        self.line.send(&Response::Reply(number, Err(refusal)));
+                        return self.end();
+                    }
                     self.line.running.fetch_add(1, SeqCst);
                     shared.running.fetch_add(1, SeqCst);
                     shared.running_bytes.fetch_add(bytes, SeqCst);
@@ -358,6 +368,7 @@ impl Shared {
             incoming: Incoming::default(),
             hello: None,
             session: None,
+            has_same_revision: false,
             deadline: Deadline::within(PATIENCE),
             has_said_goodbye: false,
         })

@@ -10,13 +10,10 @@ use std::time::Duration;
 use super::Node;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::Mutex;
-use crate::io::thread;
 use crate::service::Patience;
 use crate::store::protocol::{DeferredSends, Reply, Request, Stretch, unexpected_reply};
 use crate::types::Offset;
 
-/// Every owner syncs within this time.
-const SYNC_PROMISE: Duration = Duration::from_millis(100);
 /// A handle that has written to more stretches has them confirmed, which bounds its memory.
 const STRETCHES_MAX: usize = 4096;
 const LOST: &str = "a disk failure has lost sends that were not synced yet, because of defer_sync";
@@ -27,7 +24,6 @@ pub(in crate::store) struct Unsynced {
     sends: Mutex<HashMap<Stretch, DeferredSends>>,
     /// Whether the handle's thread should have them confirmed.
     is_due: AtomicBool,
-    /// Also true after sends to an owner of revision 0, which does not say where they are.
     has_sends: AtomicBool,
     has_answers: AtomicBool,
     has_lost_sends: AtomicBool,
@@ -108,10 +104,10 @@ impl Node {
         if !has_sends && (!has_answers || !self.is_linked() || self.is_owner()) {
             return Ok(());
         }
-        match self.confirm_sends(&Patience::of(timeout)) {
-            Err(e) if e.kind() == ErrorKind::Unsupported => thread::sleep(SYNC_PROMISE),
-            Err(e) if has_sends => return Err(e.context("the deferred sends may not be synced")),
-            _ => {}
+        if let Err(e) = self.confirm_sends(&Patience::of(timeout))
+            && has_sends
+        {
+            return Err(e.context("the deferred sends may not be synced"));
         }
         if unsynced.has_lost_sends.swap(false, SeqCst) {
             return Err(Error::new(ErrorKind::KafkaStorage, LOST));

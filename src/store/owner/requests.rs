@@ -24,7 +24,6 @@ use crate::store::owner::topics::{Catalog, declare};
 use crate::store::owner::upkeep::Upkeep;
 use crate::store::owner::views;
 use crate::store::owner::write::Writes;
-use crate::store::protocol::Figures;
 use crate::store::protocol::{Call, JobsRequest, REVISION, Reply, Request, outcome_unknown};
 
 /// The parts of the *engine*, which executes a store's requests. This struct has no state of its own.
@@ -158,12 +157,6 @@ impl Requests {
                 self.recovery.check_recovered()?;
                 self.reports.status().map(Reply::Status)
             }
-            Request::StatusWithFigures => {
-                self.recovery.check_recovered()?;
-                let status = self.reports.status()?;
-                let figures = Figures::of(&status);
-                Ok(Reply::StatusWithFigures(status, figures))
-            }
             Request::Metrics => {
                 self.recovery.check_recovered()?;
                 self.reports.metrics().map(Reply::Text)
@@ -179,7 +172,7 @@ impl Requests {
                 self.jobs.requeue(topic, group, receipt).map(Reply::Count)
             }
             Request::Jobs { topic, request } => self.dispatch_jobs(topic, request, receipt),
-            Request::Negotiate { revision } => Ok(Reply::Count(REVISION.min(*revision).into())),
+            Request::Negotiate { .. } => Ok(Reply::Count(REVISION.into())),
             Request::Sync(sends) => {
                 self.context.sync_all()?;
                 views::count_lost(&self.catalog, sends).map(Reply::Count)

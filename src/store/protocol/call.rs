@@ -1,4 +1,4 @@
-//! A request with what revision 1 adds to it: the place for its receipt, and what its caller has read.
+//! A request with its context: the place for its receipt, and what its caller has read.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crate::format::writer_history::WrittenBy;
 use crate::store::Token;
 use crate::types::Offset;
 
-/// A request for the owner. It is valid without the fields after `request`, so they are left out for an owner of revision 0.
+/// A request for the owner.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::store) struct Call<'a> {
     pub(in crate::store) request: &'a Request,
@@ -21,7 +21,7 @@ pub(in crate::store) struct Call<'a> {
     pub(in crate::store) is_in_handler: bool,
     /// The transaction that a get or a write belongs to, if that takes turns with others.
     pub(in crate::store) contender: Option<Contender>,
-    /// Revision 3 adds this to a write.
+    /// Only a write has one.
     pub(in crate::store) sender: Option<&'a Sender>,
 }
 
@@ -115,7 +115,7 @@ pub(in crate::store) struct DeferredSends {
 }
 
 impl<'a> Call<'a> {
-    /// A call of revision 0.
+    /// A call without any context.
     pub(in crate::store) fn of(request: &'a Request) -> Self {
         Self {
             request,

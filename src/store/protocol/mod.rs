@@ -5,7 +5,6 @@
 //! remembered singly, until [`Request::EndKeyWaits`].
 
 mod call;
-mod figures;
 pub(super) mod receipt;
 #[cfg(test)]
 mod tests;
@@ -21,18 +20,15 @@ use super::{
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
-use crate::format::timer;
 use crate::format::uuid::Uuid;
 use crate::keys::{Direction, KeyRange, Page, PageSize};
 use crate::types::Offset;
 
 pub(super) use call::{Call, Contender, DeferredSends, OwnedCall, Sender, Stretch, Ticket, View};
-pub(super) use figures::Figures;
 
-/// Processes of two versions refuse each other, so it never changes. Additions raise [`REVISION`].
+/// The version of the greeting and the hello.
 pub(super) const VERSION: u32 = 1;
-/// The additions to the protocol that this release knows. klog 0.4.0 has revision 0, 0.5.0 has 1, 0.6.0 has 2, 0.7.0 has 3, and 0.8.0
-/// has 4. A connection uses the lower revision of its two sides, and neither sends anything of a higher one.
+/// The revision of all other frames, which any change to them raises. Processes of two revisions refuse each other.
 pub(super) const REVISION: u32 = 4;
 /// The most memory that one request may take.
 pub(super) const REQUEST_BYTES_MAX: usize = 32 << 20;
@@ -40,7 +36,7 @@ pub(super) const REQUEST_BYTES_MAX: usize = 32 << 20;
 pub(super) const SPACE: &str = "";
 /// What a session is woken with if the owner's directory was replaced. No topic has this name.
 pub(super) const REPLACED: &str = "!replaced";
-/// What precedes the kind and the text of a warning for a session. A handle of revision 0 ignores both of these wake-ups.
+/// What precedes the kind and the text of a warning for a session.
 pub(super) const WARNING: &str = "!warning ";
 /// What a session is woken with after records were skipped, which its subscriptions in order may have read ahead.
 pub(super) const SKIPPED: &str = "!skipped";
@@ -346,7 +342,6 @@ pub(super) enum Request {
     },
     Leave(Arc<Reader>),
     Status,
-    StatusWithFigures,
     Metrics,
     DeleteTopic {
         topic: String,
@@ -366,7 +361,7 @@ pub(super) enum Request {
         topic: String,
         change: Admin,
     },
-    /// A client's first request. The reply counts the connection's revision. An owner of revision 0 refuses it.
+    /// A client's first request. The reply counts the owner's revision.
     Negotiate {
         revision: u32,
     },
@@ -390,7 +385,7 @@ pub(super) enum Request {
     EndOffsets {
         topic: String,
     },
-    /// The reply counts 1 if the worker still holds the record. From revision 4 on, the owner first ends the time limits that have passed.
+    /// The reply counts 1 if the worker still holds the record. The owner first ends the time limits that have passed.
     IsHeld {
         reader: Arc<Reader>,
         token: Token,
@@ -434,7 +429,6 @@ pub(super) enum Reply {
         progress: Progress,
     },
     Status(Status),
-    StatusWithFigures(Status, Figures),
     Text(String),
     Count(u64),
     /// As `Found`, for a call that wants a view.
@@ -477,81 +471,6 @@ pub(super) enum Reply {
 }
 
 impl Request {
-    /// The revision that an owner needs for it, and what an earlier one cannot do.
-    #[deny(clippy::wildcard_enum_match_arm)]
-    pub(super) fn addition(&self) -> Option<(u32, &'static str)> {
-        match self {
-            Self::Sync(_) => Some((1, "sync on request")),
-            Self::Admin {
-                change: Admin::Skip { .. },
-                ..
-            } => Some((1, "skip jobs without repeating finished ones")),
-            Self::IsHeld { .. } => Some((2, "tell whether a job is still held")),
-            Self::SpareAttempt { .. } => Some((2, "spare the last attempt of a job")),
-            Self::Exchange { .. } => Some((2, "acknowledge and take jobs at once")),
-            Self::Write(write) if write.has_unique_sends() => Some((2, "make a unique send")),
-            Self::Write(write) if write.restarts_schedule() => Some((2, "restart a schedule")),
-            Self::Write(write) => (!write.timers.is_empty()).then_some((1, "send later")),
-            Self::Jobs {
-                request: JobsRequest::IsPending { .. },
-                ..
-            } => Some((1, "send later")),
-            Self::Jobs {
-                request:
-                    JobsRequest::List { .. }
-                    | JobsRequest::Retry(_)
-                    | JobsRequest::Discard(_)
-                    | JobsRequest::Pause { .. }
-                    | JobsRequest::Rename { .. },
-                ..
-            } => Some((
-                1,
-                "list jobs, change single ones, or pause or rename a group",
-            )),
-            Self::Keys {
-                request: KeysRequest::Scan { .. } | KeysRequest::Count(_) | KeysRequest::Read { .. },
-                ..
-            } => Some((1, "scan or count keys, or read the records of one")),
-            Self::Keys {
-                request: KeysRequest::ScanReverse { .. } | KeysRequest::ReadReverse { .. },
-                ..
-            } => Some((2, "scan keys or read the records of one in reverse")),
-            Self::WaitForKey(_) | Self::EndKeyWaits(_) => Some((2, "wait for a key")),
-            Self::EndOffsets { .. } => Some((1, "return end offsets")),
-            Self::StatusWithFigures => Some((3, "count jobs")),
-            Self::Answer {
-                nack: Some(Nack::AwaitSpace(_)),
-                ..
-            } => Some((4, "let a job wait for space")),
-            Self::Salvage => Some((1, "salvage for another process")),
-            Self::Holds { .. } => Some((1, "take back the records whose answers were lost")),
-            // `Negotiate` is sent before the owner's revision is known.
-            Self::Negotiate { .. }
-            | Self::Declare { .. }
-            | Self::Get { .. }
-            | Self::Join(_)
-            | Self::Fetch { .. }
-            | Self::Take { .. }
-            | Self::Answer { .. }
-            | Self::Leave(_)
-            | Self::Status
-            | Self::Metrics
-            | Self::DeleteTopic { .. }
-            | Self::DeleteGroup { .. }
-            | Self::Requeue { .. }
-            | Self::SetLimit { .. }
-            | Self::Admin {
-                change:
-                    Admin::Append { .. }
-                    | Admin::Create { .. }
-                    | Admin::Configure { .. }
-                    | Admin::Reset { .. }
-                    | Admin::DeleteRecords { .. },
-                ..
-            } => None,
-        }
-    }
-
     /// What needs it to continue, if that waits for records. Without a timeout, it then waits for the owner without a limit.
     pub(super) fn waiter(&self) -> Option<&'static str> {
         match self {
@@ -571,7 +490,7 @@ impl Request {
     pub(super) fn awaits_recovery(&self) -> bool {
         !matches!(
             self,
-            Self::Status | Self::StatusWithFigures | Self::Metrics | Self::Leave(_) | Self::Sync(_)
+            Self::Status | Self::Metrics | Self::Leave(_) | Self::Sync(_)
         )
     }
 
@@ -614,7 +533,6 @@ impl Request {
             | Self::Answer { .. }
             | Self::Leave(_)
             | Self::Status
-            | Self::StatusWithFigures
             | Self::Metrics
             | Self::SetLimit { .. }
             | Self::Admin {
@@ -682,7 +600,6 @@ impl Request {
             | Self::EndOffsets { .. }
             | Self::IsHeld { .. }
             | Self::Status
-            | Self::StatusWithFigures
             | Self::Metrics
             | Self::Negotiate { .. }
             | Self::Jobs {
@@ -695,16 +612,6 @@ impl Request {
 }
 
 impl Write {
-    fn has_unique_sends(&self) -> bool {
-        let mut later = self.timers.iter().filter_map(|timer| timer.action.send());
-        !self.uniques.is_empty() || later.any(|(_, record)| timer::is_unique(&record.headers))
-    }
-
-    pub(super) fn restarts_schedule(&self) -> bool {
-        let mut actions = self.timers.iter().map(|timer| &timer.action);
-        actions.any(|action| matches!(action, TimerAction::Restart(..)))
-    }
-
     /// Fails if the write could not cross a socket, so that it does not matter which process is the owner.
     pub(super) fn check_size(&self) -> Result<()> {
         let records = self

@@ -288,7 +288,6 @@ fn requests_keep_their_bytes() {
         ("reject", answer(Some(Nack::Reject("invalid".into())))),
         ("postpone", answer(Some(Nack::Postpone(delay)))),
         ("leave", Request::Leave(reader(Start::Earliest))),
-        ("status", Request::Status),
         ("metrics", Request::Metrics),
         ("delete-topic", Request::DeleteTopic { topic: topic() }),
         (
@@ -350,7 +349,6 @@ fn responses_keep_their_bytes() {
                 progress: progress(),
             }),
         ),
-        ("status", reply(Reply::Status(status()))),
         ("text", reply(Reply::Text("metrics".into()))),
         ("count", reply(Reply::Count(71))),
         ("error", Response::Reply(72, Err(error()))),
@@ -636,9 +634,6 @@ fn the_frames_about_keys_keep_their_bytes() {
         ),
         ("read-reverse", keys(read)),
     ];
-    for (_, request) in &reverse {
-        assert!(matches!(request.addition(), Some((2, _))));
-    }
     check("revision-2/keys/request", reverse);
     let page = || Page {
         records: Vec::new(),
@@ -680,9 +675,6 @@ fn the_frames_of_a_wait_for_a_key_keep_their_bytes() {
         ("wait", Request::WaitForKey(wait)),
         ("end", Request::EndKeyWaits(vec![5, 6])),
     ];
-    for (_, request) in &requests {
-        assert!(matches!(request.addition(), Some((2, _))));
-    }
     check("revision-2/key-wait/request", requests);
     let no_record = Reply::NoRecordIn(view);
     check("revision-2/key-wait/reply", vec![("no-record", no_record)]);
@@ -697,7 +689,6 @@ fn the_frames_of_a_unique_send_keep_their_bytes() {
         uniques: vec![RecordIndex { send: 0, record: 0 }],
         ..Write::default()
     });
-    assert!(matches!(request.addition(), Some((2, _))));
     check("revision-2/unique/request", vec![("write", request)]);
     let stretch = Stretch {
         instance: 1,
@@ -749,13 +740,14 @@ fn the_figures_of_revision_3_keep_their_bytes() {
     let group = &mut full.topics[0].groups[0];
     (group.oldest_due_ms, group.finished_jobs) = (2, 3);
     (group.failed_attempts, group.dead_letters) = (4, 5);
-    assert_eq!(super::Figures::of(&full).added_to(status()), full);
     check(
         "revision-3/status/request",
-        vec![("status", Request::StatusWithFigures)],
+        vec![("status", Request::Status)],
     );
-    let reply = Reply::StatusWithFigures(Status::default(), super::Figures::of(&full));
-    check("revision-3/status/reply", vec![("status", reply)]);
+    check(
+        "revision-3/status/reply",
+        vec![("status", Reply::Status(full))],
+    );
 }
 
 #[test]

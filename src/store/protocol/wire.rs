@@ -1,16 +1,13 @@
 //! The encoding of the protocol. A frame is a 32-bit little-endian length and one value. Integers, lengths and the tags of variants
 //! are varlongs, and fields follow each other.
 //!
-//! The protocol's version stays 1. A client's first request negotiates a *revision*, and an owner that refuses that request has
-//! revision 0. Neither side sends anything of a higher revision. klog 0.5.0 has revision 1, 0.6.0 has 2, 0.7.0 has 3, and
-//! 0.8.0 has 4. `Request::addition` lists what each added.
+//! A client's first request states its *revision*, and both sides refuse any other than their own.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::figures::{Figures, GroupFigures};
 use super::receipt::{Appended, Intent, Sent};
 use super::{
     Admin, Call, Condition, Contender, DeferredSends, Greeting, Hello, JobsRequest, KeyWait,
@@ -287,6 +284,39 @@ impl Wire for Write {
     }
 }
 
+/// The counters of all groups follow the topics, in the order of the groups.
+impl Wire for Status {
+    fn put(&self, out: &mut Vec<u8>) {
+        (self.bytes, self.max_bytes).put(out);
+        self.owner.put(out);
+        self.topics.put(out);
+        self.full_thousandths.put(out);
+        let groups = self.topics.iter().flat_map(|topic| &topic.groups);
+        groups.clone().count().put(out);
+        for group in groups {
+            (group.oldest_due_ms, group.finished_jobs).put(out);
+            (group.failed_attempts, group.dead_letters).put(out);
+        }
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        let mut status = Self {
+            bytes: Wire::get(input)?,
+            max_bytes: Wire::get(input)?,
+            owner: Wire::get(input)?,
+            topics: Wire::get(input)?,
+            full_thousandths: Wire::get(input)?,
+        };
+        let count = usize::get(input)?;
+        let groups = status.topics.iter_mut().flat_map(|topic| &mut topic.groups);
+        for group in groups.take(count) {
+            (group.oldest_due_ms, group.finished_jobs) = Wire::get(input)?;
+            (group.failed_attempts, group.dead_letters) = Wire::get(input)?;
+        }
+        Some(status)
+    }
+}
+
 impl Wire for Uuid {
     fn put(&self, out: &mut Vec<u8>) {
         out.extend(self.0);
@@ -406,11 +436,8 @@ structs! {
     SubscribeOptions { start, work, stop_at_end, skip_corrupt }
     KeyWait { topic, key, after, view, number }
     Retries { attempts, delays, time_limit }
-    Status { bytes, max_bytes, owner, topics; ..Status::default() }
     TopicStatus { name, kind, partitions, bytes, records, max_bytes, max_age_ms, error, groups; ..TopicStatus::default() }
     GroupStatus { name, members, lag, waiting, running, delayed, dead, oldest_age_ms, blocked; ..GroupStatus::default() }
-    Figures { full_thousandths, groups }
-    GroupFigures { oldest_due_ms, finished_jobs, failed_attempts, dead_letters }
 }
 
 enums! {
@@ -437,7 +464,6 @@ enums! {
         5 Take { reader, take },
         6 Answer { reader, token, nack },
         7 Leave(a),
-        8 Status,
         9 Metrics,
         10 DeleteTopic { topic },
         11 DeleteGroup { topic, group },
@@ -456,7 +482,7 @@ enums! {
         24 Exchange { reader, acks, take },
         25 WaitForKey(a),
         26 EndKeyWaits(a),
-        27 StatusWithFigures,
+        27 Status,
     }
     Reply {
         0 Done,
@@ -467,7 +493,6 @@ enums! {
         5 Found(a),
         6 Joined { instance, progress },
         7 Records { records, progress },
-        8 Status(a),
         9 Text(a),
         10 Count(a),
         11 FoundIn { found, view },
@@ -480,7 +505,7 @@ enums! {
         18 Positions(a),
         19 NoRecordIn(a),
         20 Absorbed { offset, stretch },
-        21 StatusWithFigures(a, b),
+        21 Status(a),
     }
     When { 0 At(a), 1 After(a), 2 Every(a), 3 Cron(a, b) }
     TimerAction { 0 Keep, 1 Cancel, 2 Set(a, b), 3 Restart(a, b) }

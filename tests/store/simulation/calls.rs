@@ -67,8 +67,7 @@ impl Call {
             )
         };
         let sends_job = random.once_in(3);
-        let may_be_unique =
-            |job: &Rec| shape.old != Some(at) && job.key.is_some() && job.id % 2 == 0;
+        let may_be_unique = |job: &Rec| job.key.is_some() && job.id % 2 == 0;
         let unanswered = &mut world.process(at).unanswered;
         match random.below(if unanswered.is_empty() { 10 } else { 22 }) {
             0..4 => {
@@ -215,7 +214,6 @@ impl Call {
                     {
                         refused(world, at, write, &e);
                     }
-                    Err(e) if world.is_refused_as_new(write, &e) => {}
                     Err(e) => return Err(e),
                     Ok(Sent::Unique(is_stored)) => {
                         if is_stored {
@@ -304,12 +302,10 @@ fn transfer(world: &mut World, at: usize, write: &Write, token: Token) -> klog::
     world.check_keys(&store, key)?;
     let events = world.model.events().remove(&key).unwrap_or_default();
     let outcome = store.update_with_positions(NOW, |tx| {
-        if world.shape.old.is_none() {
-            let read = tx.read_key(&store.named("h"), [key], Offset::ZERO, 999, NOW)?;
-            assert!(recs(&read).iter().eq(events.iter().map(|(_, one)| one)));
-            let last = tx.read_key_reverse(&store.named("h"), [key], Offset::MAX, 2, NOW)?;
-            assert!(last.iter().eq(read.iter().rev().take(2)));
-        }
+        let read = tx.read_key(&store.named("h"), [key], Offset::ZERO, 999, NOW)?;
+        assert!(recs(&read).iter().eq(events.iter().map(|(_, one)| one)));
+        let last = tx.read_key_reverse(&store.named("h"), [key], Offset::MAX, 2, NOW)?;
+        assert!(last.iter().eq(read.iter().rev().take(2)));
         assert_eq!(
             tx.get(&store.named("t"), [key], NOW)?
                 .as_ref()
@@ -348,10 +344,8 @@ fn transfer(world: &mut World, at: usize, write: &Write, token: Token) -> klog::
             world.model.acknowledge(ack, Finished::Yes);
         }
         Err(e) if e.kind() == ErrorKind::NotHeld && is_finished => {}
-        Err(e) if e.kind() == ErrorKind::LogFull || world.is_refused_as_new(write, &e) => {
-            if e.kind() == ErrorKind::LogFull {
-                refused(world, at, write, &e);
-            }
+        Err(e) if e.kind() == ErrorKind::LogFull => {
+            refused(world, at, write, &e);
             if let Ack::Job(id) = ack {
                 // The store may have postponed it already.
                 store

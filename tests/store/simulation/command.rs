@@ -2,7 +2,7 @@
 
 use klog::store::{JobFilter, JobInfo, JobState, KeyRange, StoreOptions};
 use klog::unstable::key_reader;
-use klog::{ErrorKind, Manager, Store};
+use klog::{Manager, Store};
 
 use super::keys::recs;
 use super::model::{Finished, Rec};
@@ -63,11 +63,12 @@ impl World {
             // After an interrupted call the owner may know more than it has stored, so the command is compared with its successor.
             let copy = self.sim.with_disk(self.sim.fs.after_kill());
             let seen = self.jobs_in(copy.start_with(options).store());
-            compare(&seen.unwrap(), &self.jobs_in(copy.start().store()).unwrap());
+            compare(&seen, &self.jobs_in(copy.start().store()));
             super::count("comparison of the command with the next owner");
-        } else if let Ok(answered) = self.jobs_in(store) {
+        } else {
+            let answered = self.jobs_in(store);
             compare(
-                &self.jobs_in(self.sim.start_with(options).store()).unwrap(),
+                &self.jobs_in(self.sim.start_with(options).store()),
                 &answered,
             );
             super::count("comparison of the command with the owner");
@@ -77,8 +78,8 @@ impl World {
         }
     }
 
-    /// The status and the listings. Only an old process can refuse them.
-    fn jobs_in(&self, store: &Store) -> Result<Vec<String>, ErrorKind> {
+    /// The status and the listings.
+    fn jobs_in(&self, store: &Store) -> Vec<String> {
         let mut lines = counts(store);
         let timers = self
             .model
@@ -89,14 +90,10 @@ impl World {
             .into_iter()
             .chain(timers)
         {
-            match listing(store, topic, group) {
-                Err(e) if e.kind() == ErrorKind::Unsupported && self.shape.old.is_some() => {
-                    return Err(e.kind());
-                }
-                jobs => lines.extend(jobs.unwrap().iter().map(|job| format!("{group:?} {job:?}"))),
-            }
+            let jobs = listing(store, topic, group).unwrap();
+            lines.extend(jobs.iter().map(|job| format!("{group:?} {job:?}")));
         }
-        Ok(lines)
+        lines
     }
 
     fn compare_lookups(&self, store: &Store, reader: &Manager, topic: &str, key: u8) {
@@ -108,10 +105,7 @@ impl World {
             Rec::new(record.timestamp.0, record.key, record.value)
         };
         let all = KeyRange::default();
-        let scanned = match store.named(topic).scan(&all, 999, NOW) {
-            Err(e) if e.kind() == ErrorKind::Unsupported && self.shape.old.is_some() => return,
-            scanned => scanned.unwrap(),
-        };
+        let scanned = store.named(topic).scan(&all, 999, NOW).unwrap();
         let printed: Vec<_> = index.scan(&all, 999).unwrap().iter().map(as_rec).collect();
         assert_eq!(printed, recs(&scanned), "{topic}");
         let reversed = key_reader(&logs, usize::MAX, true).scan(&all, 999).unwrap();

@@ -67,15 +67,7 @@ impl Run {
                 self.world.end_process(victim, false);
                 self.world.audit(false);
             }
-            outcome => {
-                let is_old = [Some(at), Some(victim)].contains(&self.world.shape.old);
-                assert!(is_old && is_unknown(&outcome), "{outcome:?}");
-                self.note("unknown outcome beside an old process", at);
-                self.world.model = unknown;
-                self.world.end_process(victim, false);
-                self.world.audit(false);
-                self.world.give_back(at, call.answered());
-            }
+            outcome => panic!("{outcome:?}"),
         }
     }
 
@@ -86,10 +78,6 @@ impl Run {
         }
         let call = self.draw(at);
         let unknown = call.interrupted(&self.world.model);
-        let owner = self.world.owner();
-        let old = self.world.shape.old;
-        let is_old = old.is_some() && (owner.is_none() || [Some(at), owner].contains(&old));
-        // On a connection of revision 0, a late request may overtake later ones.
         let mishaps = [
             SimMishap::BreakBeforeReply,
             SimMishap::BreakAfterStart,
@@ -98,9 +86,7 @@ impl Run {
             SimMishap::PauseAfterStart,
             SimMishap::PauseAfterStart,
         ];
-        let mishap = *self
-            .random
-            .pick(&mishaps[..if is_old { 3 } else { mishaps.len() }]);
+        let mishap = *self.random.pick(&mishaps);
         self.trace.push(format!("{at}: {mishap:?}"));
         self.world.process(at).sim.set_mishap(Some(mishap));
         let outcome = call.run(&mut self.world, at);
@@ -122,7 +108,7 @@ impl Run {
             }
             Err(error) => {
                 let is_expected = match error.kind() {
-                    ErrorKind::OutcomeUnknown => !is_break || is_old,
+                    ErrorKind::OutcomeUnknown => !is_break,
                     kind => kind == ErrorKind::TimedOut && !is_break,
                 };
                 assert!(has_happened && is_expected, "{error:?}");
@@ -184,7 +170,7 @@ impl Run {
     /// Gives up a change of the size limit that the owner has started. The next change must prevail.
     pub(super) fn give_up_limit(&mut self, at: usize) {
         let store = self.world.store(at);
-        if self.world.shape.old.is_some() || self.world.owner().is_none_or(|owner| owner == at) {
+        if self.world.owner().is_none_or(|owner| owner == at) {
             return;
         }
         store.status(NOW).unwrap();
@@ -271,8 +257,7 @@ impl Run {
         }
         self.world.sim.fs.clear_faults();
         self.world.sim.fs.set_capacity(u64::MAX);
-        // A process of revision 0 cannot tell which of its reads and answers a failure has lost.
-        if self.random.once_in(3) || self.world.shape.old.is_some() {
+        if self.random.once_in(3) {
             self.world = self.cut_power_now();
             return;
         }

@@ -1,6 +1,6 @@
 //! Waits for keys, which stay open while the other steps run. A wait whose record exists must have been woken, and must return it.
 
-use klog::{ErrorKind, Offset};
+use klog::Offset;
 
 use super::model::{Model, Name, Rec};
 use super::world::{PROCESSES, World};
@@ -64,12 +64,8 @@ impl World {
     /// Makes one attempt. Returns whether the wait stays open, or an error that only a fault explains.
     fn attempt_wait(&mut self, at: usize, wait: &KeyWait) -> klog::Result<bool> {
         let process = &self.process(at).sim;
-        let found = match process.try_wait_for_key(wait.id, wait.topic, &[wait.key], wait.after) {
-            Err(e) if e.kind() == ErrorKind::Unsupported && self.shape.old.is_some() => {
-                return Ok(false);
-            }
-            outcome => outcome?.map(|record| (record.offset, Rec::of(&record))),
-        };
+        let found = process.try_wait_for_key(wait.id, wait.topic, &[wait.key], wait.after)?;
+        let found = found.map(|record| (record.offset, Rec::of(&record)));
         assert_eq!(found, self.model.result_of(wait), "{wait:?}");
         Ok(found.is_none())
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use klog::io::OpenMode;
 use klog::store::{Delivery, KeyRange};
-use klog::{ErrorKind, FileSystem, Offset, Store};
+use klog::{FileSystem, Offset, Store};
 
 use super::Run;
 use super::model::{Model, Rec};
@@ -45,13 +45,6 @@ impl World {
 
     /// Looks up the table and the history around `key`. Returns an error that only a fault explains.
     pub(super) fn check_keys(&self, store: &Store, key: u8) -> klog::Result<()> {
-        match self.compare_keys(store, key) {
-            Err(e) if e.kind() == ErrorKind::Unsupported && self.shape.old.is_some() => Ok(()),
-            outcome => outcome,
-        }
-    }
-
-    fn compare_keys(&self, store: &Store, key: u8) -> klog::Result<()> {
         let events = self.model.events();
         let latest_events = events
             .iter()

@@ -118,7 +118,7 @@ impl Run {
             // As for the other calls, the process starts before any fault does.
             self.world.process(at);
             Call::Wait(self.draw_wait())
-        } else if self.calls_unique && self.world.shape.old != Some(at) && self.random.once_in(3) {
+        } else if self.calls_unique && self.random.once_in(3) {
             self.draw_unique(at)
         } else {
             Call::draw(&mut self.world, at, &mut self.random, &mut self.next_id)
@@ -212,11 +212,10 @@ impl Run {
             partition: 0,
             offset: Offset(target),
         };
-        let is_skip = self.random.once_in(2)
-            && admin::skip(&queue, "w", vec![below])
-                .inspect_err(|e| assert_eq!(e.kind(), ErrorKind::Unsupported, "{e}"))
-                .is_ok();
-        if !is_skip {
+        let is_skip = self.random.once_in(2);
+        if is_skip {
+            admin::skip(&queue, "w", vec![below]).unwrap();
+        } else {
             admin::reset(&queue, "w", vec![(0, Some(Offset(target)))]).unwrap();
         }
         let requeued = model.requeued_below(target, is_skip);
@@ -497,7 +496,6 @@ fn every_rule_of_the_store_holds() {
         "full disk in a takeover",
         "recovery without a restart",
         "lost records that a member has received",
-        "unknown outcome beside an old process",
         "takeover in the change of a timer",
         "power cut in the change of a timer",
         "takeover in a firing",
@@ -535,7 +533,6 @@ fn with_the_defaults_a_power_cut_at_every_operation_loses_nothing() {
             has_own_limits: false,
             has_deferring: false,
             has_timers: true,
-            old: None,
             codec: "producer",
             index_tail_bytes: 2 << 20,
         }

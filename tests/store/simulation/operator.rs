@@ -58,7 +58,6 @@ impl Run {
                 self.note("discard of one job", at);
                 self.world.model.acknowledge(Ack::Job(id), Finished::Yes);
             }
-            Err(ErrorKind::Unsupported) if self.world.shape.old.is_some() => {}
             Err(ErrorKind::Busy) if self.world.model.limit.is_some() => {}
             other => panic!("{id:?}: {other:?}"),
         }
@@ -67,9 +66,6 @@ impl Run {
 
     /// The pause outlasts a power cut.
     pub(super) fn pause(&mut self, at: usize) {
-        if self.world.shape.old.is_some() {
-            return;
-        }
         self.world
             .store(at)
             .named("q")
@@ -91,10 +87,7 @@ impl Run {
     /// Renames the group and back. The model knows dead letters by their offsets, which a rename changes.
     pub(super) fn rename(&mut self, at: usize) {
         self.world.find_letters();
-        if self.world.shape.old.is_some()
-            || !self.world.model.letters.is_empty()
-            || self.world.may_be_full(100_000)
-        {
+        if !self.world.model.letters.is_empty() || self.world.may_be_full(100_000) {
             return;
         }
         while self.world.sim.machine.delayed() > 0 {

@@ -237,11 +237,6 @@ impl Run {
             _ if is_caller_dead => self.timers().in_doubt = Some(change),
             Ok(()) => self.timers().apply(change),
             Err(ErrorKind::LogFull) => assert!(self.world.may_be_full(1000)),
-            Err(ErrorKind::Unsupported | ErrorKind::OutcomeUnknown)
-                if self.world.shape.old.is_some() =>
-            {
-                self.timers().in_doubt = Some(change);
-            }
             Err(kind) => panic!("{kind:?}"),
         }
         if let Some(victim) = victim {
@@ -288,10 +283,7 @@ impl Run {
 
     /// Timers fill the store, and must still fire. Deleting their topic then frees the space.
     pub(super) fn fill_with_timers(&mut self, at: usize) {
-        if self.world.model.limit.is_none()
-            || self.world.shape.old.is_some()
-            || self.world.may_be_full(0)
-        {
+        if self.world.model.limit.is_none() || self.world.may_be_full(0) {
             return;
         }
         self.world.check_timers();

@@ -1,7 +1,5 @@
 //! What must hold when a unique send is dropped: the latest job of its key is still to start in both groups.
 
-use klog::ErrorKind;
-
 use super::calls::Call;
 use super::model::{Finished, Rec, Write};
 use super::world::World;
@@ -73,20 +71,6 @@ impl Run {
 }
 
 impl World {
-    /// Whether an owner that knows no unique sends has refused one. The audits show that it has stored nothing.
-    pub(super) fn is_refused_as_new(&self, write: &Write, error: &klog::Error) -> bool {
-        let is_refused = error.kind() == ErrorKind::Unsupported
-            && write.is_unique
-            && self
-                .shape
-                .old
-                .is_some_and(|old| self.processes[old].is_some());
-        if is_refused {
-            count("unique send to an old owner");
-        }
-        is_refused
-    }
-
     /// While the disk fails, only the next audit can tell which deferred sends were lost before this one.
     pub(super) fn add_job(&mut self, job: SentJob) {
         let may_follow_loss = self.shape.has_deferring && self.has_io_fault;
@@ -199,10 +183,7 @@ fn a_unique_send_meets_every_fault() {
         ["send", "transfer", "call beside deferred sends"]
             .map(|call| format!("{fault} in a unique {call}"))
     });
-    let others = [
-        "absorbed send beside a failure and deferred sends",
-        "unique send to an old owner",
-    ];
+    let others = ["absorbed send beside a failure and deferred sends"];
     for what in meetings.chain(others.map(String::from)) {
         println!("{what}: {:?}", counts.get(&what));
         assert!(

@@ -33,8 +33,6 @@ pub(super) struct Shape {
     pub(super) has_own_limits: bool,
     /// Whether the last process defers its syncs.
     pub(super) has_deferring: bool,
-    /// The process that knows no addition to the protocol.
-    pub(super) old: Option<usize>,
     pub(super) codec: &'static str,
     /// The backlog at which a key index gets a file.
     pub(super) index_tail_bytes: u64,
@@ -49,7 +47,6 @@ impl Shape {
             limit: *random.pick(&[None, Some(1_500_000), Some(2_500_000)]),
             has_own_limits: random.once_in(4),
             has_deferring: random.once_in(3),
-            old: random.once_in(5).then(|| random.below(PROCESSES)),
             codec: if random.once_in(4) { "lz4" } else { "producer" },
             has_timers: !random.once_in(3),
             index_tail_bytes: 2 << 20,
@@ -159,11 +156,7 @@ impl World {
         let tail_bytes = self.shape.index_tail_bytes;
         self.sim.machine.set_index_tail_bytes(tail_bytes);
         self.processes[at].get_or_insert_with(|| Process {
-            sim: if self.shape.old == Some(at) {
-                self.sim.machine.start_old(&options).unwrap()
-            } else {
-                self.sim.start_with(options)
-            },
+            sim: self.sim.start_with(options),
             members: BTreeMap::new(),
             worker: None,
             unanswered: Vec::new(),

@@ -95,9 +95,9 @@ def parse(text: str) -> Status:
     topics: dict[str, TopicStatus] = {}
     for line in _text.lines(text):
         match line:
-            case ["store", size, limit, owner, *metrics]:
+            case ["store", size, limit, owner, ratio, *_]:
                 status = Status(int(size), _optional(limit), _optional(owner), topics)
-                object.__setattr__(status, "full_ratio", _ratio(metrics[0]) if metrics else None)
+                object.__setattr__(status, "full_ratio", _ratio(ratio))
             case ["topic", name, kind, partitions, size, records, limit, age, error, *_]:
                 sizes = int(partitions), int(size), int(records), _optional(limit)
                 topics[name] = TopicStatus(Kind(kind) if kind else None, *sizes, _age(age), error or None)

@@ -38,7 +38,6 @@ use super::offsets_logs::{self, OffsetsLogs};
 use super::ranges::{Counts, Gaps, number};
 use crate::output::units;
 
-/// klog 0.4.0 ignores a record of this version without a warning.
 const VERSION: i64 = 2;
 /// The name of the first part, and the first word of the others. No log has this name.
 pub(crate) const HEAD: &str = "store";

@@ -47,8 +47,6 @@ struct Life {
     /// What happens to its next request to another process.
     mishap: Mutex<Option<SimMishap>>,
     pause: Pause,
-    /// Whether it speaks only revision 0 of the protocol.
-    is_old: bool,
 }
 
 /// What other processes do between the end of its connection and its next step.
@@ -116,31 +114,11 @@ impl SimMachine {
 
     /// Starts a process that opens the store.
     pub fn start(&self, options: &StoreOptions) -> Result<SimProcess> {
-        self.start_as(options, false)
-    }
-
-    /// As [`Self::start`], for a process that knows no addition to the protocol, like klog 0.4.0.
-    pub fn start_old(&self, options: &StoreOptions) -> Result<SimProcess> {
-        self.start_as(options, true)
-    }
-
-    /// How many requests have not reached their owner yet.
-    pub fn delayed(&self) -> usize {
-        self.network.delayed()
-    }
-
-    /// Lets one of those arrive. 0 is the oldest.
-    pub fn deliver(&self, index: usize) {
-        self.network.deliver(index);
-    }
-
-    fn start_as(&self, options: &StoreOptions, is_old: bool) -> Result<SimProcess> {
         let life = Arc::new(Life {
             steps: AtomicU64::new(u64::MAX),
             node: OnceLock::new(),
             mishap: Mutex::default(),
             pause: Pause::default(),
-            is_old,
         });
         let fs = Arc::new(WatchedFs::new(Arc::clone(&self.fs), Arc::clone(&life) as _));
         let host = Host {
@@ -161,6 +139,16 @@ impl SimMachine {
             store: Store::of(node),
             life,
         })
+    }
+
+    /// How many requests have not reached their owner yet.
+    pub fn delayed(&self) -> usize {
+        self.network.delayed()
+    }
+
+    /// Lets one of those arrive. 0 is the oldest.
+    pub fn deliver(&self, index: usize) {
+        self.network.deliver(index);
     }
 }
 

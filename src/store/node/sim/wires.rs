@@ -7,7 +7,7 @@ use super::Life;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::Mutex;
 use crate::store::node::Inbox;
-use crate::store::node::link::{Limit, Link, Listener, Outcome, Transport, negotiate};
+use crate::store::node::link::{Limit, Link, Listener, Outcome, Transport, check_revision};
 use crate::store::owner::{Engine, Host, Peer, Session};
 use crate::store::protocol::wire::{Wire, decode, frame};
 use crate::store::protocol::{Call, Hello, OwnedCall, REQUEST_BYTES_MAX, Request};
@@ -176,18 +176,14 @@ impl Transport for Wires {
             end,
         });
         network.lines.lock().push(Arc::clone(&line));
-        let mut remote = Remote {
+        let remote = Remote {
             network: Arc::clone(network),
             line,
             life: Arc::clone(&self.life),
             owner,
-            revision: 0,
         };
-        if !self.life.is_old {
-            let Some(revision) = negotiate(&remote, limit)? else {
-                return remote.close(true).map(|()| None);
-            };
-            remote.revision = revision;
+        if !check_revision(&remote, std::process::id(), limit)? {
+            return remote.close(true).map(|()| None);
         }
         Ok(Some(Arc::new(remote)))
     }
@@ -213,7 +209,6 @@ struct Remote {
     line: Arc<Line>,
     life: Arc<Life>,
     owner: Arc<Life>,
-    revision: u32,
 }
 
 impl Remote {
@@ -232,16 +227,7 @@ impl Remote {
     }
 
     fn execute(&self, call: &OwnedCall) -> Outcome {
-        let is_addition = !call.as_call().is_plain()
-            || call.request.addition().is_some()
-            || matches!(call.request, Request::Negotiate { .. });
-        let reply = if self.owner.is_old && is_addition {
-            Some(Err(Error::invalid_argument(
-                "the store's owner refuses a malformed or unknown request",
-            )))
-        } else {
-            self.line.engine.execute(&self.line.session, call.as_call())
-        };
+        let reply = self.line.engine.execute(&self.line.session, call.as_call());
         if let Err(death) = self.owner.step() {
             self.owner.kill();
             return Outcome::Lost(death);
@@ -298,18 +284,12 @@ impl Link for Remote {
         outcome
     }
 
-    fn revision(&self) -> u32 {
-        self.revision
-    }
-
     fn is_up(&self) -> bool {
         !self.line.engine.is_retired() && !self.line.end.has_ended.load(SeqCst)
     }
 
     fn give_up(&self) {
-        if self.revision > 0 {
-            self.break_off();
-        }
+        self.break_off();
     }
 
     fn close(&self, _: bool) -> Result<()> {

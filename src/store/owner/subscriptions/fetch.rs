@@ -36,7 +36,7 @@ const TURN_RECORDS: usize = 256;
 
 impl Subscriptions {
     /// Never blocks. Replies with the new progress if that has changed, even without records. Otherwise it fails with END at the
-    /// subscription's end, or replies `Empty` and has the session woken. A client of release 0.4.0 wants no view with its records.
+    /// subscription's end, or replies `Empty` and has the session woken.
     pub(crate) fn fetch(
         &self,
         session: &Arc<Session>,

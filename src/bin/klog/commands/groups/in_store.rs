@@ -137,13 +137,7 @@ fn skip(store: &Store, steps: &[&Step]) -> Result<()> {
         })
     });
     let topic = store.named(&steps[0].log.partition().topic);
-    match admin::skip(&topic, &steps[0].group, below.collect()) {
-        Err(e) if e.kind() == ErrorKind::Unsupported => {
-            eprintln!("klog: warning: finished jobs after the new offsets run again: {e}");
-            reset(store, steps, |step| step.new)
-        }
-        skipped => skipped,
-    }
+    admin::skip(&topic, &steps[0].group, below.collect())
 }
 
 /// Commits the new offsets. After a failure it commits the old ones again, if no group has workers.

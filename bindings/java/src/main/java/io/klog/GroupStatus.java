@@ -86,7 +86,7 @@ public final class GroupStatus {
      * @return in ms; 0 if no job is due
      */
     public long oldestDueMs() {
-        return Lines.numberOr(fields, 11, 0);
+        return Lines.number(fields[11]);
     }
 
     /**
@@ -95,7 +95,7 @@ public final class GroupStatus {
      * @return their number; 0 in a read-only store
      */
     public long finishedJobs() {
-        return Lines.numberOr(fields, 12, 0);
+        return Lines.number(fields[12]);
     }
 
     /**
@@ -104,7 +104,7 @@ public final class GroupStatus {
      * @return their number; 0 in a read-only store
      */
     public long failedAttempts() {
-        return Lines.numberOr(fields, 13, 0);
+        return Lines.number(fields[13]);
     }
 
     /**
@@ -113,7 +113,7 @@ public final class GroupStatus {
      * @return their number; 0 in a read-only store
      */
     public long deadLetters() {
-        return Lines.numberOr(fields, 14, 0);
+        return Lines.number(fields[14]);
     }
 
     JsonObject json() {

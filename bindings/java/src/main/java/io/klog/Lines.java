@@ -46,11 +46,6 @@ final class Lines {
         return field.isEmpty() ? -1 : Long.parseLong(field);
     }
 
-    /** Parses a trailing field, which an older library does not write. */
-    static long numberOr(String[] fields, int index, long absent) {
-        return index < fields.length ? number(fields[index]) : absent;
-    }
-
     private static String unescaped(String field) {
         if (field.indexOf('\\') < 0) {
             return field;

@@ -56,7 +56,7 @@ public final class StoreStatus {
      * @return from 0 to 1; -1 if unknown
      */
     public double fullRatio() {
-        long thousandths = Lines.numberOr(fields, 4, -1);
+        long thousandths = Lines.number(fields[4]);
         return thousandths < 0 ? -1 : thousandths / 1000.0;
     }
 

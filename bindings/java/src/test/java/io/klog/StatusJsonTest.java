@@ -2,7 +2,6 @@ package io.klog;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
-import java.util.List;
 import org.junit.jupiter.api.Test;
 
 /** The JSON form of a store's status. */
@@ -24,18 +23,9 @@ class StatusJsonTest {
     }
 
     @Test
-    void anAbsentOrUnknownRatioIsNull() {
-        for (String ratio : List.of("", "\t-1")) {
-            StoreStatus status = new StoreStatus("store\t10\t-1\t7" + ratio + "\n");
-            assertEquals(-1, status.fullRatio());
-            assertEquals("{\"bytes\":10,\"max_bytes\":null,\"owner_pid\":7,\"topics\":{},\"full_ratio\":null}", status.toJson());
-        }
-    }
-
-    @Test
-    void absentMetricsOfAGroupAreZero() {
-        GroupStatus group = new GroupStatus(Lines.of("group\tjobs\tg\t1\t2\t3\t4\t5\t6\t7\t\n").get(0));
-        assertEquals(List.of(0L, 0L, 0L, 0L),
-                List.of(group.oldestDueMs(), group.finishedJobs(), group.failedAttempts(), group.deadLetters()));
+    void anUnknownRatioIsNull() {
+        StoreStatus status = new StoreStatus("store\t10\t-1\t7\t-1\n");
+        assertEquals(-1, status.fullRatio());
+        assertEquals("{\"bytes\":10,\"max_bytes\":null,\"owner_pid\":7,\"topics\":{},\"full_ratio\":null}", status.toJson());
     }
 }
