@@ -9,8 +9,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::{Offset, TimestampMs};
 
 use crate::support::random::Random;
 use crate::support::{command, fixture, jvm, tree};

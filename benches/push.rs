@@ -14,7 +14,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use harness::{Background, Cluster, wait_until};
-use klog::log::AppendOptions;
+use klog::AppendOptions;
 use support::engine::{Home, NOW, Rec, batch, log};
 use support::jvm;
 use support::random::Random;
@@ -131,7 +131,12 @@ fn main() {
         .collect();
     let batches: Vec<_> = values
         .chunks(500)
-        .map(|chunk| batch(chunk, &klog::format::builder::BatchOptions::default()))
+        .map(|chunk| {
+            batch(
+                chunk,
+                &klog::unstable::format::builder::BatchOptions::default(),
+            )
+        })
         .collect();
     let manager = home.open();
     for (name, count) in [("tenth-0", records / 10), ("t-0", records)] {

@@ -63,7 +63,7 @@
 //!
 //! [`Manager`] and [`Log`] are thread-safe.
 //!
-//! The items documented here are the supported API. Hidden modules and methods, and the items in [`unstable`], may change between
+//! The items documented here are the supported API. Hidden methods and the hidden module `unstable` may change between
 //! releases. Some of them skip steps that crash safety depends on.
 //!
 //! # Retention
@@ -95,40 +95,26 @@
     )
 )]
 
-#[doc(hidden)]
-pub mod backup;
-#[doc(hidden)]
-pub mod cleaner;
-#[doc(hidden)]
-pub mod config;
-#[doc(hidden)]
-pub mod error;
-#[doc(hidden)]
-pub mod ffi;
-#[doc(hidden)]
-pub mod format;
-#[doc(hidden)]
-pub mod inspect;
-#[doc(hidden)]
-pub mod io;
+mod backup;
+mod cleaner;
+mod config;
+mod error;
+mod ffi;
+mod format;
+mod inspect;
+mod io;
 mod keys;
-#[doc(hidden)]
-pub mod log;
+mod log;
 mod log_table;
 mod long_call;
-#[doc(hidden)]
-pub mod manager;
-#[doc(hidden)]
-pub mod repair;
-#[doc(hidden)]
-pub mod segment;
-#[doc(hidden)]
-pub mod service;
-#[doc(hidden)]
-pub mod state;
+mod manager;
+mod repair;
+mod segment;
+mod service;
+mod state;
 pub mod store;
+mod types;
 #[doc(hidden)]
-pub mod types;
 pub mod unstable;
 
 #[doc(inline)]
@@ -169,9 +155,6 @@ pub use {
     store::Store,
     types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicPartition},
 };
-
-#[doc(hidden)]
-pub use keys::KeyReader;
 
 #[cfg(feature = "sim")]
 #[doc(inline)]

@@ -1,8 +1,20 @@
-//! What only the `klog` command needs from the library. **Any release may change or remove these items.**
+//! What the `klog` command, the tests and the benchmarks need from the library. **Any release may change or remove these items.**
 //!
-//! The command is a crate of its own, so it can use only public items. Every other public path, hidden or not, stays as it was
-//! released. So an item for the command is defined in a private module and exported only here. A method of a released type
-//! would be part of that type's interface; use a function instead.
+//! They are crates of their own, so they can use only public items. Programs use the crate root and [`crate::store`].
+
+/// Exports the public items of each private module under that module's name.
+macro_rules! modules {
+    ($($name:ident),*) => {$(
+        pub mod $name {
+            pub use crate::$name::*;
+        }
+    )*};
+}
+
+modules!(
+    backup, cleaner, config, ffi, format, inspect, io, log, manager, repair, segment, service,
+    state, types
+);
 
 pub use crate::backup::archive::{Capture, EntryHeader, EntrySink, Receiver, Restore, Summary};
 pub use crate::backup::continuity::{Extent, Shortfall, shortfall};
@@ -18,11 +30,13 @@ pub use crate::io::process::{
     is_signal_ignored, wait_for_input, was_closed,
 };
 pub use crate::io::standard_error::without_controls;
+pub use crate::keys::KeyReader;
 pub use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 pub use crate::log::shell_word;
 pub use crate::manager::{check_all_named, check_mounted, lost_logs};
 pub use crate::service::tail::start_of_tail;
 pub use crate::service::tombstones::has_kept_tombstones;
+pub use crate::store::api::admin;
 pub use crate::store::for_command::{
     check_can_commit, check_not_paused, dead_letters, describe_incomplete, expired_times,
     has_dead_letters_of, home_topic, is_dead_letter_queue, is_job_id, key_reader, lists_groups,

@@ -5,13 +5,15 @@ use std::hint::black_box;
 use std::path::Path;
 use std::ptr::{null, null_mut};
 
-use klog::ffi::append::klog_append;
-use klog::ffi::config::{klog_config_close, klog_config_create, klog_config_set};
-use klog::ffi::constants::{KLOG_CONFIG_BROKER, KLOG_ERR_END, KLOG_LOG_CREATE, KLOG_OK};
-use klog::ffi::cursor::{klog_cursor_close, klog_cursor_next, klog_cursor_open, klog_cursor_seek};
-use klog::ffi::log::{klog_log_close, klog_log_open};
-use klog::ffi::manager::{klog_manager_close, klog_manager_open};
-use klog::ffi::types::{
+use klog::unstable::ffi::append::klog_append;
+use klog::unstable::ffi::config::{klog_config_close, klog_config_create, klog_config_set};
+use klog::unstable::ffi::constants::{KLOG_CONFIG_BROKER, KLOG_ERR_END, KLOG_LOG_CREATE, KLOG_OK};
+use klog::unstable::ffi::cursor::{
+    klog_cursor_close, klog_cursor_next, klog_cursor_open, klog_cursor_seek,
+};
+use klog::unstable::ffi::log::{klog_log_close, klog_log_open};
+use klog::unstable::ffi::manager::{klog_manager_close, klog_manager_open};
+use klog::unstable::ffi::types::{
     klog_append_options, klog_cursor, klog_log, klog_log_options, klog_manager,
     klog_manager_options, klog_read_result, klog_record, klog_status,
 };

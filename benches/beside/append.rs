@@ -6,9 +6,10 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::Codec;
-use klog::log::{AppendOptions, Log, Shutdown};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::Codec;
+use klog::unstable::log::Shutdown;
+use klog::{AppendOptions, Log};
 
 use super::clock::Worked;
 use super::codecs::Alone;

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
-use klog::cleaner::examine::{Active, examine};
-use klog::cleaner::pass::{PassOptions, Surroundings, clean};
-use klog::cleaner::watch::Watch;
-use klog::format::codec::Codec;
-use klog::types::TimestampMs;
+use klog::TimestampMs;
+use klog::unstable::cleaner::examine::{Active, examine};
+use klog::unstable::cleaner::pass::{PassOptions, Surroundings, clean};
+use klog::unstable::cleaner::watch::Watch;
+use klog::unstable::format::codec::Codec;
 
 use super::clock::Worked;
 use super::compacted::{Filling, Keys, MAP_BYTES, SEGMENT_BYTES, copy, open, write_log};

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use klog::format::codec::Codec;
+use klog::unstable::format::codec::Codec;
 
 pub(crate) enum Alone {
     Lz4(Box<lz4_flex::block::CompressTable>, Vec<u8>),

@@ -4,11 +4,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::{ConfigSet, LogConfig};
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::io::{FileSystem, RealFs, SystemClock};
-use klog::log::{AppendOptions, DirHealth, HighWatermark, LoadOptions, Log, LogPlace, Shutdown};
-use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::log::{DirHealth, LoadOptions, LogPlace, Shutdown};
+use klog::{
+    AppendOptions, ConfigSet, FileSystem, HighWatermark, Log, LogConfig, Offset, RealFs,
+    SystemClock, TimestampMs, TopicPartition,
+};
 
 /// Records of a batch.
 pub(crate) const EACH: u64 = 100;

@@ -5,10 +5,8 @@ use std::ops::RangeFrom;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use klog::format::builder::BatchBuilder;
-use klog::log::AppendOptions;
-use klog::manager::{CreateOptions, Manager};
-use klog::types::TopicPartition;
+use klog::unstable::format::builder::BatchBuilder;
+use klog::{AppendOptions, CreateOptions, Manager, TopicPartition};
 
 use super::data::{Data, TIME};
 use super::directories::{many, open, options};

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use klog::format::builder::BatchBuilder;
-use klog::log::{AppendOptions, Shutdown, WriteDurability};
+use klog::unstable::format::builder::BatchBuilder;
+use klog::unstable::log::Shutdown;
+use klog::{AppendOptions, WriteDurability};
 
 use super::data::{Data, EACH, TIME, kafka_config, open_log};
 use super::rounds::{Contest, K_CALLS, Work};

@@ -6,10 +6,10 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::format::builder::BatchOptions;
-use klog::format::codec::Codec;
-use klog::log::{AppendOptions, CursorOptions, Log, ReadOptions, Shutdown, TimeTarget};
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::format::builder::BatchOptions;
+use klog::unstable::format::codec::Codec;
+use klog::unstable::log::Shutdown;
+use klog::{AppendOptions, CursorOptions, Log, Offset, ReadOptions, TimeTarget, TimestampMs};
 
 use super::buffer::Buffer;
 use super::clock::Worked;

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use klog::manager::Manager;
+use klog::Manager;
 
 use super::buffer::Buffer;
 use super::directories::{forget, large, log_dirs, options};

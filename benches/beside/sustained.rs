@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::ptr::{null, null_mut};
 use std::time::Instant;
 
-use klog::ffi::log::klog_flush;
-use klog::format::builder::BatchOptions;
+use klog::unstable::ffi::log::klog_flush;
+use klog::unstable::format::builder::BatchOptions;
 
 use super::abi::{Opened, must, records};
 use super::data::{Data, EACH};

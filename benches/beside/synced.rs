@@ -5,8 +5,8 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::log::{AppendOptions, WriteDurability};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::{AppendOptions, WriteDurability};
 
 use super::append::empty_log;
 use super::data::{Data, EACH, TIME};

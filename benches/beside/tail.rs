@@ -8,10 +8,9 @@ use std::sync::{Condvar, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::log::{AppendOptions, CursorOptions};
-use klog::service::{Patience, next_records_waiting};
-use klog::types::Offset;
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::service::next_records_waiting;
+use klog::{AppendOptions, CursorOptions, Offset, Patience};
 
 use super::append::empty_log;
 use super::data::{Data, EACH, TIME};

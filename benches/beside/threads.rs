@@ -9,8 +9,9 @@ use std::sync::{Arc, Barrier};
 use std::thread;
 use std::time::Instant;
 
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::log::{AppendOptions, Log, Shutdown};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::log::Shutdown;
+use klog::{AppendOptions, Log};
 
 use super::append::CHECKED_FROM;
 use super::data::{Data, EACH, TIME, kafka_config, open_log};

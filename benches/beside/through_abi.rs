@@ -6,12 +6,12 @@ use std::path::Path;
 use std::ptr::{null, null_mut};
 use std::time::Instant;
 
-use klog::ffi::appender::{klog_appender_add, klog_appender_close, klog_appender_open};
-use klog::ffi::clean::klog_clean;
-use klog::ffi::constants::KLOG_DURABILITY_FSYNC;
-use klog::ffi::types::{klog_append_options, klog_appender, klog_clean_result};
-use klog::format::builder::BatchOptions;
-use klog::format::codec::Codec;
+use klog::unstable::ffi::appender::{klog_appender_add, klog_appender_close, klog_appender_open};
+use klog::unstable::ffi::clean::klog_clean;
+use klog::unstable::ffi::constants::KLOG_DURABILITY_FSYNC;
+use klog::unstable::ffi::types::{klog_append_options, klog_appender, klog_clean_result};
+use klog::unstable::format::builder::BatchOptions;
+use klog::unstable::format::codec::Codec;
 
 use super::abi::{Opened, must, records, sized};
 use super::buffer::Buffer;

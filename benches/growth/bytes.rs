@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::cleaner::examine::{Active, examine};
-use klog::cleaner::pass::{PassOptions, Surroundings, clean};
-use klog::cleaner::watch::Watch;
-use klog::format::builder::BatchBuilder;
-use klog::format::codec::Codec;
-use klog::log::{AppendOptions, CursorOptions, Log};
-use klog::manager::{CreateOptions, Manager};
-use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::unstable::cleaner::examine::{Active, examine};
+use klog::unstable::cleaner::pass::{PassOptions, Surroundings, clean};
+use klog::unstable::cleaner::watch::Watch;
+use klog::unstable::format::builder::BatchBuilder;
+use klog::unstable::format::codec::Codec;
+use klog::{
+    AppendOptions, CreateOptions, CursorOptions, Log, Manager, Offset, TimestampMs, TopicPartition,
+};
 
 use super::clock::Worked;
 use super::compacted::{self, Filling, Keys, MAP_BYTES};

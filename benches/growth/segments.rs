@@ -3,11 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::LogConfig;
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::io::{FileSystem, PooledFs, RealFs, default_max_open};
-use klog::log::{Log, ReadOptions, Shutdown, TimeTarget};
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::io::{PooledFs, default_max_open};
+use klog::unstable::log::Shutdown;
+use klog::{FileSystem, Log, LogConfig, Offset, ReadOptions, RealFs, TimeTarget, TimestampMs};
 
 use super::clock::Worked;
 use super::curve::{Asked, Curve};

@@ -3,13 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::{ConfigSet, Resolved};
-use klog::format::builder::BatchBuilder;
-use klog::inspect::copy::copy;
-use klog::io::{FileSystem, RealFs};
-use klog::log::AppendOptions;
-use klog::manager::{CreateOptions, Manager, ManagerOptions, Pass, Task};
-use klog::types::{TimestampMs, TopicPartition};
+use klog::unstable::backup::copy;
+use klog::unstable::format::builder::BatchBuilder;
+use klog::{
+    AppendOptions, ConfigSet, CreateOptions, FileSystem, Manager, ManagerOptions, Pass, RealFs,
+    Resolved, Task, TimestampMs, TopicPartition,
+};
 
 use super::curve::{Asked, Curve};
 use super::{Sizes, fresh, timed};

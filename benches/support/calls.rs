@@ -14,18 +14,18 @@ use std::path::{Path, PathBuf};
 use std::ptr::{null, null_mut};
 use std::time::Instant;
 
-use klog::ffi::append::{klog_append, klog_append_one, klog_append_packed};
-use klog::ffi::appender::{klog_appender_add, klog_appender_flush, klog_appender_open};
-use klog::ffi::codec::{klog_decode_packed, klog_encode};
-use klog::ffi::constants::*;
-use klog::ffi::cursor::{
+use klog::unstable::ffi::append::{klog_append, klog_append_one, klog_append_packed};
+use klog::unstable::ffi::appender::{klog_appender_add, klog_appender_flush, klog_appender_open};
+use klog::unstable::ffi::codec::{klog_decode_packed, klog_encode};
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::cursor::{
     klog_cursor_next, klog_cursor_next_packed, klog_cursor_open, klog_cursor_seek,
 };
-use klog::ffi::log::{klog_log_end_offset, klog_log_get_info, klog_log_open};
-use klog::ffi::manager::{klog_manager_close, klog_manager_open};
-use klog::ffi::testing::klog_testing_empty_call;
-use klog::ffi::truncate::klog_truncate_fully;
-use klog::ffi::types::*;
+use klog::unstable::ffi::log::{klog_log_end_offset, klog_log_get_info, klog_log_open};
+use klog::unstable::ffi::manager::{klog_manager_close, klog_manager_open};
+use klog::unstable::ffi::testing::klog_testing_empty_call;
+use klog::unstable::ffi::truncate::klog_truncate_fully;
+use klog::unstable::ffi::types::*;
 
 const LOT: usize = 100;
 

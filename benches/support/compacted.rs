@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::ConfigSet;
-use klog::format::builder::BatchBuilder;
-use klog::format::codec::Codec;
-use klog::log::{AppendOptions, Log};
-use klog::manager::{CreateOptions, Manager, ManagerOptions};
-use klog::types::{TimestampMs, TopicPartition};
+use klog::unstable::format::builder::BatchBuilder;
+use klog::unstable::format::codec::Codec;
+use klog::{
+    AppendOptions, ConfigSet, CreateOptions, Log, Manager, ManagerOptions, TimestampMs,
+    TopicPartition,
+};
 
 const BATCH_RECORDS: u64 = 100;
 pub(crate) const SEGMENT_BYTES: u64 = 67_108_864;

@@ -4,11 +4,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::config::{ConfigSet, Resolved};
-use klog::format::builder::BatchBuilder;
-use klog::log::AppendOptions;
-use klog::manager::{CreateOptions, Manager, ManagerOptions};
-use klog::types::{TimestampMs, TopicPartition};
+use klog::unstable::format::builder::BatchBuilder;
+use klog::{
+    AppendOptions, ConfigSet, CreateOptions, Manager, ManagerOptions, Resolved, TimestampMs,
+    TopicPartition,
+};
 
 fn config() -> Arc<Resolved> {
     let mut set = ConfigSet::broker();
@@ -35,7 +35,7 @@ pub(crate) fn many(dir: &Path, partitions: i32) {
     for n in 0..partitions {
         let partition = TopicPartition::new(format!("topic-{}", n / 100), n % 100);
         let options = CreateOptions {
-            topic_id: Some(klog::format::uuid::Uuid::random().unwrap()),
+            topic_id: Some(klog::unstable::format::uuid::Uuid::random().unwrap()),
             ..CreateOptions::default()
         };
         let log = manager.get_or_create_log(&partition, &options).unwrap();

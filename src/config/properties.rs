@@ -31,7 +31,7 @@ pub struct Property {
 ///
 /// # Examples
 /// ```
-/// let found = klog::config::parse_properties(b"# where\nlog.dirs = /a,\\\n   /b\n")?;
+/// let found = klog::unstable::config::parse_properties(b"# where\nlog.dirs = /a,\\\n   /b\n")?;
 /// assert_eq!((found[0].line, found[0].value.as_str()), (2, "/a,/b"));
 /// # Ok::<(), klog::Error>(())
 /// ```

@@ -47,7 +47,7 @@ impl fmt::Display for ConfigWarning {
 ///
 /// # Examples
 /// ```
-/// use klog::config::ConfigSet;
+/// use klog::ConfigSet;
 ///
 /// let mut config = ConfigSet::broker();
 /// config.load_properties(b"log.retention.hours=24\ntopic.audit.cleanup.policy=compact\n")?;

@@ -6,10 +6,10 @@ use crate::error::{Error, Result};
 /// A walk over whole batches. Each is checked before it is given: its size, that its magic is known, its checksum.
 ///
 /// ```
-/// # use klog::format::batches::Batches;
-/// # use klog::format::builder::{BatchBuilder, BatchOptions};
-/// # use klog::format::decoder::RecordDecoder;
-/// # use klog::types::TimestampMs;
+/// # use klog::unstable::format::batches::Batches;
+/// # use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+/// # use klog::unstable::format::decoder::RecordDecoder;
+/// # use klog::TimestampMs;
 /// # fn main() -> klog::Result<()> {
 /// let mut builder = BatchBuilder::new();
 /// builder.push(TimestampMs(1), Some(b"k"), Some(b"v"), [].into_iter())?;

@@ -14,7 +14,6 @@ pub(crate) mod inventory;
 mod level;
 mod list;
 mod preview;
-mod released;
 mod selection;
 mod space;
 pub mod stat;
@@ -30,7 +29,6 @@ pub use groups::{compacted_below, group_file, has_consumer, holding_groups};
 pub use level::check_level;
 pub use list::{LogLine, list_logs};
 pub use preview::{explain_retention, preview};
-pub use released::{Job, JobProgress, copy, repair};
 pub use selection::Selection;
 pub use space::{LimitUse, explain_limit, limit_use};
 pub use state_lines::{

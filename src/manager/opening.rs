@@ -14,8 +14,7 @@ use crate::types::TopicPartition;
 /// ```
 /// use std::sync::Arc;
 ///
-/// use klog::config::ConfigSet;
-/// use klog::manager::{Manager, ManagerOptions, OpenProgress};
+/// use klog::{ConfigSet, Manager, ManagerOptions, OpenProgress};
 ///
 /// # fn main() -> klog::Result<()> {
 /// # let temporary = tempfile::tempdir().expect("a temporary directory");

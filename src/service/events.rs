@@ -60,11 +60,8 @@ impl Default for EventOptions {
 /// ```
 /// use std::time::Duration;
 ///
-/// use klog::config::ConfigSet;
-/// use klog::log::EventKind;
-/// use klog::manager::{CreateOptions, Manager, ManagerOptions};
-/// use klog::service::{EventOptions, EventStream};
-/// use klog::types::TopicPartition;
+/// use klog::{ConfigSet, CreateOptions, EventKind, EventOptions, EventStream, Manager, ManagerOptions};
+/// use klog::{TopicPartition};
 ///
 /// # fn main() -> klog::Result<()> {
 /// # let temporary = tempfile::tempdir().expect("a temporary directory");

@@ -15,7 +15,7 @@ use crate::io::{Bell, Deadline, changes};
 /// ```
 /// use std::time::Duration;
 ///
-/// use klog::service::{CancelToken, Patience};
+/// use klog::{CancelToken, Patience};
 ///
 /// let token = CancelToken::default();
 /// let _not_at_all = Patience::NONE;

@@ -31,13 +31,8 @@ pub fn wait_for_owner<'l>(logs: impl IntoIterator<Item = &'l Arc<Log>>, timeout:
 /// hold.
 ///
 /// ```
-/// use klog::config::ConfigSet;
-/// use klog::error::ErrorKind;
-/// use klog::format::builder::BatchBuilder;
-/// use klog::log::{AppendOptions, Condition, WaitKind};
-/// use klog::manager::{CreateOptions, Manager, ManagerOptions};
-/// use klog::service::{Patience, wait};
-/// use klog::types::{Offset, TimestampMs, TopicPartition};
+/// use klog::{AppendOptions, BatchBuilder, Condition, ConfigSet, CreateOptions, ErrorKind, Manager, ManagerOptions};
+/// use klog::{Offset, Patience, TimestampMs, TopicPartition, WaitKind, wait};
 ///
 /// # fn main() -> klog::Result<()> {
 /// # let temporary = tempfile::tempdir().expect("a temporary directory");

@@ -32,13 +32,8 @@ const POLL_SLACK: Duration = Duration::from_millis(10);
 /// It is closed with its manager, and when it is dropped. Any number of threads may use it.
 ///
 /// ```
-/// use klog::config::ConfigSet;
-/// use klog::format::builder::BatchBuilder;
-/// use klog::io::Deadline;
-/// use klog::log::{AppendOptions, Condition, WaitKind};
-/// use klog::manager::{CreateOptions, Manager, ManagerOptions};
-/// use klog::service::{Patience, Waiter};
-/// use klog::types::{Offset, TimestampMs, TopicPartition};
+/// use klog::{AppendOptions, BatchBuilder, Condition, ConfigSet, CreateOptions, Deadline, Manager, ManagerOptions};
+/// use klog::{Offset, Patience, TimestampMs, TopicPartition, WaitKind, Waiter};
 ///
 /// # fn main() -> klog::Result<()> {
 /// # let temporary = tempfile::tempdir().expect("a temporary directory");

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::Status;
-use super::admin::host_without_threads;
+use super::api::admin::host_without_threads;
 use super::node::ask_owner;
 use super::owner::{
     MaxAge, dead_letter_origin, dead_letters_of, finished_ahead, is_own_dead_letters, marks_in,

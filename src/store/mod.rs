@@ -19,7 +19,7 @@
 //!
 //! A call's [`Patience`](crate::Patience) limits its wait for records or space. The short forms without one wait without a limit.
 
-mod api;
+pub(crate) mod api;
 mod backoff;
 mod calendar;
 mod cron;
@@ -32,8 +32,6 @@ mod protocol;
 pub(crate) mod status;
 mod values;
 
-#[doc(hidden)]
-pub use api::admin;
 pub use api::{Store, Subscription, Topic, Transaction};
 pub use job_list::{JobFilter, JobInfo, JobPage, JobState};
 #[cfg(feature = "sim")]

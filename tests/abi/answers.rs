@@ -3,16 +3,16 @@
 use std::ffi::CStr;
 use std::ptr::{null, null_mut};
 
-use klog::ffi::append::*;
-use klog::ffi::clean::*;
-use klog::ffi::constants::*;
-use klog::ffi::cursor::*;
-use klog::ffi::log::*;
-use klog::ffi::maintain::*;
-use klog::ffi::manager::*;
-use klog::ffi::offsets::*;
-use klog::ffi::segments::*;
-use klog::ffi::types::*;
+use klog::unstable::ffi::append::*;
+use klog::unstable::ffi::clean::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::cursor::*;
+use klog::unstable::ffi::log::*;
+use klog::unstable::ffi::maintain::*;
+use klog::unstable::ffi::manager::*;
+use klog::unstable::ffi::offsets::*;
+use klog::unstable::ffi::segments::*;
+use klog::unstable::ffi::types::*;
 
 use crate::calls::*;
 

@@ -3,10 +3,10 @@
 use std::ffi::{CString, c_char};
 use std::path::Path;
 
-use klog::ffi::constants::*;
-use klog::ffi::log::*;
-use klog::ffi::manager::*;
-use klog::ffi::types::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::log::*;
+use klog::unstable::ffi::manager::*;
+use klog::unstable::ffi::types::*;
 
 pub(crate) const NTS: usize = usize::MAX;
 

@@ -2,13 +2,13 @@
 
 use std::ptr::{null, null_mut};
 
-use klog::ffi::append::*;
-use klog::ffi::codec::*;
-use klog::ffi::constants::*;
-use klog::ffi::read::*;
-use klog::ffi::types::*;
-use klog::format::batch::Batch;
-use klog::format::packed::PackedReader;
+use klog::unstable::ffi::append::*;
+use klog::unstable::ffi::codec::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::read::*;
+use klog::unstable::ffi::types::*;
+use klog::unstable::format::batch::Batch;
+use klog::unstable::format::packed::PackedReader;
 
 use crate::calls::*;
 

@@ -4,12 +4,12 @@ use std::ffi::CString;
 use std::path::Path;
 use std::ptr::{null, null_mut};
 
-use klog::ffi::append::*;
-use klog::ffi::constants::*;
-use klog::ffi::cursor::*;
-use klog::ffi::log::*;
-use klog::ffi::manager::*;
-use klog::ffi::types::*;
+use klog::unstable::ffi::append::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::cursor::*;
+use klog::unstable::ffi::log::*;
+use klog::unstable::ffi::manager::*;
+use klog::unstable::ffi::types::*;
 
 use crate::calls::*;
 

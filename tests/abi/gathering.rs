@@ -2,15 +2,15 @@
 
 use std::ptr::{null, null_mut};
 
-use klog::ffi::appender::*;
-use klog::ffi::cancel::*;
-use klog::ffi::constants::*;
-use klog::ffi::cursor::*;
-use klog::ffi::log::*;
-use klog::ffi::maintain::*;
-use klog::ffi::manager::*;
-use klog::ffi::many::*;
-use klog::ffi::types::*;
+use klog::unstable::ffi::appender::*;
+use klog::unstable::ffi::cancel::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::cursor::*;
+use klog::unstable::ffi::log::*;
+use klog::unstable::ffi::maintain::*;
+use klog::unstable::ffi::manager::*;
+use klog::unstable::ffi::many::*;
+use klog::unstable::ffi::types::*;
 
 use crate::asleep::woken;
 use crate::calls::*;

@@ -2,13 +2,13 @@
 
 use std::ptr::{null, null_mut};
 
-use klog::ffi::append::*;
-use klog::ffi::constants::*;
-use klog::ffi::get::*;
-use klog::ffi::log::*;
-use klog::ffi::offsets::*;
-use klog::ffi::truncate::*;
-use klog::ffi::types::*;
+use klog::unstable::ffi::append::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::get::*;
+use klog::unstable::ffi::log::*;
+use klog::unstable::ffi::offsets::*;
+use klog::unstable::ffi::truncate::*;
+use klog::unstable::ffi::types::*;
 
 use crate::calls::*;
 

@@ -3,14 +3,14 @@
 use std::ffi::CString;
 use std::ptr::{null, null_mut};
 
-use klog::ffi::append::*;
-use klog::ffi::clean::*;
-use klog::ffi::config::*;
-use klog::ffi::constants::*;
-use klog::ffi::log::*;
-use klog::ffi::maintain::*;
-use klog::ffi::manager::*;
-use klog::ffi::types::*;
+use klog::unstable::ffi::append::*;
+use klog::unstable::ffi::clean::*;
+use klog::unstable::ffi::config::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::log::*;
+use klog::unstable::ffi::maintain::*;
+use klog::unstable::ffi::manager::*;
+use klog::unstable::ffi::types::*;
 
 use crate::calls::*;
 

@@ -2,12 +2,12 @@
 
 use std::ptr::{null, null_mut};
 
-use klog::ffi::append::*;
-use klog::ffi::cancel::*;
-use klog::ffi::constants::*;
-use klog::ffi::log::*;
-use klog::ffi::moving::*;
-use klog::ffi::types::*;
+use klog::unstable::ffi::append::*;
+use klog::unstable::ffi::cancel::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::log::*;
+use klog::unstable::ffi::moving::*;
+use klog::unstable::ffi::types::*;
 
 use crate::calls::*;
 

@@ -2,41 +2,41 @@
 
 use std::ptr::{null, null_mut};
 
-use klog::ffi::append::*;
-use klog::ffi::appender::*;
-use klog::ffi::cancel::*;
-use klog::ffi::clean::*;
-use klog::ffi::codec::*;
-use klog::ffi::config::*;
-use klog::ffi::constants::*;
-use klog::ffi::cursor::*;
-use klog::ffi::events::*;
-use klog::ffi::get::*;
-use klog::ffi::groups::*;
-use klog::ffi::job::*;
-use klog::ffi::log::*;
-use klog::ffi::maintain::*;
-use klog::ffi::manager::*;
-use klog::ffi::many::*;
-use klog::ffi::metrics::*;
-use klog::ffi::moving::*;
-use klog::ffi::offsets::*;
-use klog::ffi::read::*;
-use klog::ffi::segments::*;
-use klog::ffi::store::{
+use klog::unstable::ffi::append::*;
+use klog::unstable::ffi::appender::*;
+use klog::unstable::ffi::cancel::*;
+use klog::unstable::ffi::clean::*;
+use klog::unstable::ffi::codec::*;
+use klog::unstable::ffi::config::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::cursor::*;
+use klog::unstable::ffi::events::*;
+use klog::unstable::ffi::get::*;
+use klog::unstable::ffi::groups::*;
+use klog::unstable::ffi::job::*;
+use klog::unstable::ffi::log::*;
+use klog::unstable::ffi::maintain::*;
+use klog::unstable::ffi::manager::*;
+use klog::unstable::ffi::many::*;
+use klog::unstable::ffi::metrics::*;
+use klog::unstable::ffi::moving::*;
+use klog::unstable::ffi::offsets::*;
+use klog::unstable::ffi::read::*;
+use klog::unstable::ffi::segments::*;
+use klog::unstable::ffi::store::{
     jobs::*, keys::*, lifecycle::*, subscription::*, topic::*, transaction::*, unique::*,
 };
-use klog::ffi::table::*;
-use klog::ffi::topic_config::*;
-use klog::ffi::truncate::*;
-use klog::ffi::types::*;
-use klog::ffi::view::*;
-use klog::ffi::wait::*;
-use klog::ffi::write::*;
+use klog::unstable::ffi::table::*;
+use klog::unstable::ffi::topic_config::*;
+use klog::unstable::ffi::truncate::*;
+use klog::unstable::ffi::types::*;
+use klog::unstable::ffi::view::*;
+use klog::unstable::ffi::wait::*;
+use klog::unstable::ffi::write::*;
 
 use crate::calls::*;
 
-use klog::ffi::testing::panic_in;
+use klog::unstable::ffi::testing::panic_in;
 
 const TABLE: klog_table = klog_table { id: 0 };
 const TABLE_CURSOR: klog_table_cursor = klog_table_cursor { id: 0 };
@@ -143,7 +143,7 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
     let never = klog_cancel { id: 0 };
     let mut end = 0;
     let (status, message, _) = call(|e| match name {
-        "klog_abi_check" => klog::ffi::version::klog_abi_check(0, 0, e),
+        "klog_abi_check" => klog::unstable::ffi::version::klog_abi_check(0, 0, e),
         "klog_config_create" => klog_config_create(0, &raw mut c, e),
         "klog_config_set" => klog_config_set(c, null(), 0, null(), 0, e),
         "klog_config_set_topic" => klog_config_set_topic(c, null(), 0, null(), 0, null(), 0, e),

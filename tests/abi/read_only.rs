@@ -5,17 +5,17 @@ use std::path::{Path, PathBuf};
 use std::ptr::{null, null_mut};
 use std::time::SystemTime;
 
-use klog::ffi::append::*;
-use klog::ffi::constants::*;
-use klog::ffi::cursor::*;
-use klog::ffi::groups::*;
-use klog::ffi::log::*;
-use klog::ffi::maintain::*;
-use klog::ffi::manager::*;
-use klog::ffi::offsets::*;
-use klog::ffi::read::*;
-use klog::ffi::truncate::*;
-use klog::ffi::types::*;
+use klog::unstable::ffi::append::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::cursor::*;
+use klog::unstable::ffi::groups::*;
+use klog::unstable::ffi::log::*;
+use klog::unstable::ffi::maintain::*;
+use klog::unstable::ffi::manager::*;
+use klog::unstable::ffi::offsets::*;
+use klog::unstable::ffi::read::*;
+use klog::unstable::ffi::truncate::*;
+use klog::unstable::ffi::types::*;
 
 use crate::calls::*;
 

@@ -3,9 +3,11 @@
 use std::ffi::{CStr, c_char};
 use std::ptr::{null, null_mut};
 
-use klog::ffi::constants::*;
-use klog::ffi::store::{jobs::*, keys::*, lifecycle::*, subscription::*, topic::*, transaction::*};
-use klog::ffi::types::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::store::{
+    jobs::*, keys::*, lifecycle::*, subscription::*, topic::*, transaction::*,
+};
+use klog::unstable::ffi::types::*;
 
 use crate::calls::*;
 

@@ -3,9 +3,9 @@
 use std::ffi::c_void;
 use std::ptr::{null, null_mut};
 
-use klog::ffi::constants::*;
-use klog::ffi::table::*;
-use klog::ffi::types::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::table::*;
+use klog::unstable::ffi::types::*;
 
 use crate::calls::*;
 

@@ -4,14 +4,14 @@ use std::ffi::{CStr, CString, c_char};
 use std::os::unix::ffi::OsStrExt;
 use std::ptr::{null, null_mut};
 
-use klog::ffi::append::*;
-use klog::ffi::constants::*;
-use klog::ffi::events::*;
-use klog::ffi::log::*;
-use klog::ffi::maintain::*;
-use klog::ffi::metrics::*;
-use klog::ffi::testing::{klog_testing_hold, let_go};
-use klog::ffi::types::*;
+use klog::unstable::ffi::append::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::events::*;
+use klog::unstable::ffi::log::*;
+use klog::unstable::ffi::maintain::*;
+use klog::unstable::ffi::metrics::*;
+use klog::unstable::ffi::testing::{klog_testing_hold, let_go};
+use klog::unstable::ffi::types::*;
 
 use crate::calls::*;
 

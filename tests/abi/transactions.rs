@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::ffi::c_char;
 use std::ptr::{null, null_mut};
 
-use klog::ffi::append::*;
-use klog::ffi::config::*;
-use klog::ffi::constants::*;
-use klog::ffi::cursor::*;
-use klog::ffi::log::*;
-use klog::ffi::manager::*;
-use klog::ffi::offsets::*;
-use klog::ffi::truncate::*;
-use klog::ffi::types::*;
+use klog::unstable::ffi::append::*;
+use klog::unstable::ffi::config::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::cursor::*;
+use klog::unstable::ffi::log::*;
+use klog::unstable::ffi::manager::*;
+use klog::unstable::ffi::offsets::*;
+use klog::unstable::ffi::truncate::*;
+use klog::unstable::ffi::types::*;
 
 use crate::calls::*;
 

@@ -2,15 +2,15 @@
 
 use std::ptr::{null, null_mut};
 
-use klog::ffi::append::*;
-use klog::ffi::codec::*;
-use klog::ffi::constants::*;
-use klog::ffi::log::*;
-use klog::ffi::manager::*;
-use klog::ffi::read::*;
-use klog::ffi::truncate::*;
-use klog::ffi::types::*;
-use klog::ffi::view::*;
+use klog::unstable::ffi::append::*;
+use klog::unstable::ffi::codec::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::log::*;
+use klog::unstable::ffi::manager::*;
+use klog::unstable::ffi::read::*;
+use klog::unstable::ffi::truncate::*;
+use klog::unstable::ffi::types::*;
+use klog::unstable::ffi::view::*;
 
 use crate::calls::*;
 

@@ -3,17 +3,17 @@
 use std::ffi::c_void;
 use std::ptr::{null, null_mut};
 
-use klog::ffi::append::*;
-use klog::ffi::cancel::*;
-use klog::ffi::constants::*;
-use klog::ffi::cursor::*;
-use klog::ffi::events::*;
-use klog::ffi::log::*;
-use klog::ffi::read::*;
-use klog::ffi::truncate::*;
-use klog::ffi::types::*;
-use klog::ffi::view::*;
-use klog::ffi::wait::*;
+use klog::unstable::ffi::append::*;
+use klog::unstable::ffi::cancel::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::cursor::*;
+use klog::unstable::ffi::events::*;
+use klog::unstable::ffi::log::*;
+use klog::unstable::ffi::read::*;
+use klog::unstable::ffi::truncate::*;
+use klog::unstable::ffi::types::*;
+use klog::unstable::ffi::view::*;
+use klog::unstable::ffi::wait::*;
 
 use crate::asleep::{all_woken, woken};
 use crate::calls::*;
@@ -401,7 +401,7 @@ fn reads_of_another_leader_epoch_are_refused() {
     let owner = manager(root.path());
     let t = log(owner, "t");
     append(t);
-    ok(|e| klog::ffi::offsets::klog_epoch_assign(t, 5, 1, e));
+    ok(|e| klog::unstable::ffi::offsets::klog_epoch_assign(t, 5, 1, e));
     append(t);
     let statuses = |flags, leader_epoch| {
         let mut options = init!(klog_read_options);

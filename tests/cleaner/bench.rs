@@ -2,22 +2,21 @@
 
 use std::sync::Arc;
 
-use klog::cleaner::examine::{Active, examine};
-use klog::cleaner::pass::{PassOptions, Surroundings, clean};
-use klog::cleaner::stats::Cleaned;
-use klog::cleaner::watch::Watch;
-use klog::error::Error;
-use klog::format::batch::Batch;
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::Codec;
-use klog::format::control;
-use klog::format::decoder::RecordDecoder;
-use klog::format::names::SegmentFileKind;
-use klog::format::record::Record;
-use klog::log::{AppendOptions, Log, Origin};
-use klog::manager::Manager;
-use klog::segment::{BatchScan, Segment};
-use klog::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
+use klog::unstable::cleaner::examine::{Active, examine};
+use klog::unstable::cleaner::pass::{PassOptions, Surroundings, clean};
+use klog::unstable::cleaner::stats::Cleaned;
+use klog::unstable::cleaner::watch::Watch;
+use klog::unstable::format::batch::Batch;
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::Codec;
+use klog::unstable::format::control;
+use klog::unstable::format::decoder::RecordDecoder;
+use klog::unstable::format::names::SegmentFileKind;
+use klog::unstable::format::record::Record;
+use klog::unstable::segment::{BatchScan, Segment};
+use klog::{
+    AppendOptions, Error, LeaderEpoch, Log, Manager, Offset, Origin, ProducerId, TimestampMs,
+};
 
 use crate::support::engine::{Home, t0};
 
@@ -61,7 +60,7 @@ impl Bench {
             slots: 100,
             load_factor: 0.75,
             first_dirty: 0,
-            segment_bytes_max: u64::from(klog::types::MAX_RELATIVE_OFFSET),
+            segment_bytes_max: u64::from(klog::unstable::types::MAX_RELATIVE_OFFSET),
         }
     }
 

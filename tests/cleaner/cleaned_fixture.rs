@@ -14,16 +14,14 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::cleaner::examine::{Active, examine};
-use klog::cleaner::filter::Fate;
-use klog::cleaner::pass::{PassOptions, Surroundings, clean};
-use klog::cleaner::stats::Cleaned;
-use klog::cleaner::watch::Watch;
-use klog::format::names::{SegmentFileKind, parse_topic_partition};
-use klog::inspect::log_text;
-use klog::io::RealFs;
-use klog::log::Log;
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::cleaner::examine::{Active, examine};
+use klog::unstable::cleaner::filter::Fate;
+use klog::unstable::cleaner::pass::{PassOptions, Surroundings, clean};
+use klog::unstable::cleaner::stats::Cleaned;
+use klog::unstable::cleaner::watch::Watch;
+use klog::unstable::format::names::{SegmentFileKind, parse_topic_partition};
+use klog::unstable::inspect::log_text;
+use klog::{Log, Offset, RealFs, TimestampMs};
 
 use support::canonical::Text;
 use support::cleaned::{Case, Pass, cases, without_sizes};

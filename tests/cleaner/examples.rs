@@ -1,10 +1,10 @@
 //! cleaner.md 12, example by example.
 
-use klog::cleaner::filter::Fate;
-use klog::format::builder::BatchOptions;
-use klog::format::codec::{Codec, Compressor};
-use klog::format::legacy::{OldMessage, write_message, write_wrapper};
-use klog::types::{LeaderEpoch, Offset, TimestampMs};
+use klog::unstable::cleaner::filter::Fate;
+use klog::unstable::format::builder::BatchOptions;
+use klog::unstable::format::codec::{Codec, Compressor};
+use klog::unstable::format::legacy::{OldMessage, write_message, write_wrapper};
+use klog::{LeaderEpoch, Offset, TimestampMs};
 
 use crate::bench::{Bench, NOW, TS, build, of, parse};
 
@@ -502,7 +502,7 @@ fn cleaner_md_12_30_control_batches_of_kraft_stay_for_ever() {
         leader_epoch: LeaderEpoch(0),
         ..BatchOptions::default()
     };
-    let mut builder = klog::format::builder::BatchBuilder::new();
+    let mut builder = klog::unstable::format::builder::BatchBuilder::new();
     let key: &[u8] = &[0, 0, 0, 2];
     builder
         .push(TimestampMs(TS), Some(key), Some(b"x"), [].into_iter())
@@ -648,7 +648,7 @@ fn cleaner_md_12_19_an_overflowing_segment_is_cleaned_in_parts() {
         let mut bench = Bench::new();
         bench.plain("a:1");
         bench.roll();
-        let far = i64::from(klog::types::MAX_RELATIVE_OFFSET) + 10;
+        let far = i64::from(klog::unstable::types::MAX_RELATIVE_OFFSET) + 10;
         bench.batch(
             "z:1",
             &BatchOptions {

@@ -1,12 +1,14 @@
 //! hard-cases.md HC1-HC10, and other cases of their kinds.
 
-use klog::error::ErrorKind;
-use klog::format::batch::BatchHeader;
-use klog::format::builder::BatchOptions;
-use klog::format::codec::{Codec, Compressor};
-use klog::format::legacy::{OldMessage, write_message, write_wrapper};
-use klog::log::{AppendOptions, CursorOptions, Isolation, Origin, ReadOptions};
-use klog::types::{LeaderEpoch, MAX_RELATIVE_OFFSET, Offset, TimestampMs};
+use klog::unstable::format::batch::BatchHeader;
+use klog::unstable::format::builder::BatchOptions;
+use klog::unstable::format::codec::{Codec, Compressor};
+use klog::unstable::format::legacy::{OldMessage, write_message, write_wrapper};
+use klog::unstable::types::MAX_RELATIVE_OFFSET;
+use klog::{
+    AppendOptions, CursorOptions, ErrorKind, Isolation, LeaderEpoch, Offset, Origin, ReadOptions,
+    TimestampMs,
+};
 
 use crate::bench::{Bench, NOW, build, of};
 use crate::support::engine::{offsets, read};

@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::{Codec, Compressor};
-use klog::format::decoder::RecordDecoder;
-use klog::format::legacy::{OldMessage, write_message, write_wrapper};
-use klog::segment::BatchScan;
-use klog::types::{LeaderEpoch, Offset, TimestampMs};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::{Codec, Compressor};
+use klog::unstable::format::decoder::RecordDecoder;
+use klog::unstable::format::legacy::{OldMessage, write_message, write_wrapper};
+use klog::unstable::segment::BatchScan;
+use klog::{LeaderEpoch, Offset, TimestampMs};
 
 use crate::bench::{Bench, NOW, TS, of};
 use crate::support::random::Random;

@@ -5,13 +5,12 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use klog::cleaner::filter::Fate;
-use klog::config::ConfigSet;
-use klog::error::ErrorKind;
-use klog::log::{CursorOptions, EventKind, Log};
-use klog::manager::{CleanOptions, Manager, ManagerOptions, Pass, Roll, Task};
-use klog::service::{Background, EventOptions, EventStream, metrics};
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::cleaner::filter::Fate;
+use klog::unstable::service::metrics;
+use klog::{
+    Background, CleanOptions, ConfigSet, CursorOptions, ErrorKind, EventKind, EventOptions,
+    EventStream, Log, Manager, ManagerOptions, Offset, Pass, Roll, Task, TimestampMs,
+};
 
 use crate::support::engine::{Home, NOW, append, fill, log, rec, segments, t0};
 use crate::support::tree;

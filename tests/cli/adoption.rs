@@ -10,10 +10,9 @@ use crate::support;
 
 use std::ffi::OsStr;
 
-use klog::format::names::parse_topic_partition;
-use klog::format::uuid::Uuid;
-use klog::log::AppendOptions;
-use klog::manager::CreateOptions;
+use klog::unstable::format::names::parse_topic_partition;
+use klog::unstable::format::uuid::Uuid;
+use klog::{AppendOptions, CreateOptions};
 
 use support::canonical::{LogLines, Text};
 use support::command::{self, Run, klog};
@@ -75,7 +74,7 @@ fn the_copy_has_the_brokers_id_no_foreign_epoch_or_producer_and_every_record() {
     step("I 1/0 0+2").epoch(8).append(&from).unwrap();
     step("T 2/0 0+2").epoch(8).append(&from).unwrap();
     step("A 2/0 0").epoch(8).append(&from).unwrap();
-    from.delete_records(klog::types::Offset(1)).unwrap();
+    from.delete_records(klog::Offset(1)).unwrap();
     manager.close().unwrap();
     let theirs = dump(&source);
     assert_eq!(theirs.starting("epoch").len(), 3);

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use klog::io::{RealFs, SystemClock};
 use klog::store::{Message, Nack, SimMachine, StoreOptions, TopicOptions, When};
-use klog::{Clock, Patience, Store, TimestampMs, TopicKind};
+use klog::{Clock, Patience, RealFs, Store, SystemClock, TimestampMs, TopicKind};
 
 use crate::store::Site;
 use crate::support::child::{Worker, say, wait_for_the_end, work_dir};

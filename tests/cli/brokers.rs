@@ -196,7 +196,7 @@ fn adopt_warns_about_other_replicas() {
         let shell = Shell::on("configured-broker");
         shell.run("rm data/plain-0/0*; echo v | klog append own plain-0 --create --template %v");
         let dir = shell.path().join("data");
-        let id = klog::format::partition_metadata::parse(
+        let id = klog::unstable::format::partition_metadata::parse(
             &fs::read(dir.join("plain-0/partition.metadata")).unwrap(),
         )
         .unwrap();

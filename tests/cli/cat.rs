@@ -13,11 +13,10 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::Codec;
-use klog::format::record::Header;
-use klog::log::{AppendOptions, CursorOptions, Isolation};
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::Codec;
+use klog::unstable::format::record::Header;
+use klog::{AppendOptions, CursorOptions, Isolation, Offset, TimestampMs};
 
 use support::canonical::Text;
 use support::command::{binary, klog, klog_fed, klog_in_64_mib};

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Command, Stdio};
 
-use klog::types::Offset;
+use klog::Offset;
 
 use crate::support::command::binary;
 use crate::support::engine::{Home, NOW, append, log, rec, t0};

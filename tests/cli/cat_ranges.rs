@@ -9,7 +9,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use klog::io::{Clock, SystemClock};
+use klog::{Clock, SystemClock};
 
 use crate::support::command::{binary, klog, klog_fed};
 use crate::support::engine::{Home, NOW, append, rec, t0};

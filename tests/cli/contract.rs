@@ -13,7 +13,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use klog::format::batch;
+use klog::unstable::format::batch;
 
 use support::canonical::Text;
 use support::command::{Run, klog};

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use klog::manager::CleanOptions;
+use klog::CleanOptions;
 use support::canonical::Text;
 use support::command::klog;
 use support::engine::{Home, append, rec, t0};
@@ -175,8 +175,7 @@ fn a_copy_beside_an_owner_who_appends_rolls_and_cleans_opens_clean_and_holds_a_p
                 i += 1;
                 if i.is_multiple_of(400) {
                     let _ = manager.clean(&log, &CleanOptions::default()).unwrap();
-                    log.remove_retired_by(klog::types::TimestampMs(i64::MAX))
-                        .unwrap();
+                    log.remove_retired_by(klog::TimestampMs(i64::MAX)).unwrap();
                 }
             }
         });

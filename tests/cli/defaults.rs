@@ -5,8 +5,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use klog::io::{Clock, SystemClock};
-use klog::manager::{CleanOptions, CreateOptions, Manager, Roll};
+use klog::{CleanOptions, Clock, CreateOptions, Manager, Roll, SystemClock};
 use klog::{ConfigSet, Offset, TopicPartition, WriteDurability};
 
 use crate::brokers::assert_prints;

@@ -14,9 +14,9 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::Codec;
-use klog::types::TimestampMs;
+use klog::TimestampMs;
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::Codec;
 
 use support::random::Random;
 use support::{command, fixture, tree};
@@ -63,7 +63,7 @@ fn batches_and_records_of_any_size_are_printed_in_little_memory() {
     ] {
         let mut builder = BatchBuilder::new();
         for value in &values {
-            let headers = [klog::format::record::Header {
+            let headers = [klog::unstable::format::record::Header {
                 key: b"h",
                 value: None,
             }];
@@ -233,7 +233,7 @@ fn gaps_without_end_are_told_in_little_memory() {
             .push(TimestampMs(5), None, None, [].into_iter())
             .unwrap();
         let options = BatchOptions {
-            base_offset: klog::types::Offset(2 * n),
+            base_offset: klog::Offset(2 * n),
             ..BatchOptions::default()
         };
         bytes.extend_from_slice(builder.finish(&options).unwrap());

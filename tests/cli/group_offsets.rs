@@ -5,9 +5,8 @@
     reason = "a failure fails the test"
 )]
 
-use klog::format::builder::BatchBuilder;
-use klog::log::AppendOptions;
-use klog::types::TimestampMs;
+use klog::unstable::format::builder::BatchBuilder;
+use klog::{AppendOptions, TimestampMs};
 use klog::{Manager, ManagerOptions, Offset, WriteDurability};
 
 use crate::brokers::assert_prints;

@@ -15,7 +15,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use klog::log::{AppendOptions, WriteDurability};
+use klog::{AppendOptions, WriteDurability};
 
 use support::canonical::Text;
 use support::child::{self, Worker};

@@ -3,8 +3,8 @@
 use std::fs;
 use std::sync::Arc;
 
-use klog::inspect::copy::copy;
-use klog::io::{FileSystem, RealFs};
+use klog::unstable::backup::copy;
+use klog::{FileSystem, RealFs};
 
 use crate::brokers::assert_prints;
 use crate::examples::Shell;

@@ -14,9 +14,9 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use klog::format::names::parse_topic_partition;
-use klog::format::uuid::Uuid;
-use klog::manager::CreateOptions;
+use klog::CreateOptions;
+use klog::unstable::format::names::parse_topic_partition;
+use klog::unstable::format::uuid::Uuid;
 
 use support::command::{binary, klog};
 use support::engine::{Home, NOW, append, rec, t0};

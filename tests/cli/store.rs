@@ -404,7 +404,7 @@ fn cat_with_a_new_group_does_not_wait_for_another_command() {
     let (site, store) = Site::new();
     drop(half_done(&store, "jobs"));
     drop(store);
-    let _lock = klog::store::admin::find(&site.path("d"), |_| ()).unwrap();
+    let _lock = klog::unstable::admin::find(&site.path("d"), |_| ()).unwrap();
     let out = site.run(
         "cat d jobs --group audit --count 1",
         "keeps no records for group audit",

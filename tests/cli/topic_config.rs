@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use klog::format::builder::BatchOptions;
-use klog::types::Offset;
+use klog::Offset;
+use klog::unstable::format::builder::BatchOptions;
 
 use crate::support::command::{Run, klog};
 use crate::support::engine::{Home, Rec, batch, fill, t0};

@@ -14,9 +14,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::Offset;
-use klog::inspect::Job;
-use klog::io::{Deadline, RealFs};
+use klog::{Deadline, Job, Offset, RealFs};
 use serde_json::Value;
 use support::canonical::Text;
 use support::command::{self, Run, klog, klog_in_64_mib};

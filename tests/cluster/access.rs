@@ -2,8 +2,7 @@
 
 use std::fs;
 
-use klog::WriteDurability;
-use klog::types::Offset;
+use klog::{Offset, WriteDurability};
 
 use crate::site::{PASSWORD, Site};
 use crate::support::engine::log;

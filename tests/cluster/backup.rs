@@ -1,9 +1,8 @@
 //! `klog pull` as a continuous backup, and unusual records.
 
-use klog::format::batch::set_base_timestamp;
-use klog::format::builder::BatchOptions;
-use klog::log::{AppendOptions, Origin};
-use klog::types::{LeaderEpoch, TimestampMs};
+use klog::unstable::format::batch::set_base_timestamp;
+use klog::unstable::format::builder::BatchOptions;
+use klog::{AppendOptions, LeaderEpoch, Origin, TimestampMs};
 
 use crate::site::{Site, noise};
 use crate::support::engine::{NOW, Rec, batch, log, rec};

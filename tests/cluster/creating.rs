@@ -1,8 +1,8 @@
 //! The configuration of the topics that `klog push --create` creates.
 
 use klog::TopicKind::History;
-use klog::io::{Clock, SystemClock};
 use klog::store::{Message, Setting};
+use klog::{Clock, SystemClock};
 
 use crate::site::Site;
 use crate::stores::{WAIT, declare, open};

@@ -1,7 +1,6 @@
 //! `klog push --groups` where several logs feed one partition.
 
-use klog::WriteDurability;
-use klog::types::Offset;
+use klog::{Offset, WriteDurability};
 
 use crate::site::Site;
 use crate::support::engine::log;

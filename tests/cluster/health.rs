@@ -1,8 +1,8 @@
 //! `klog push --status` reports a state that has stopped or lost records, and `--check` exits with 1 then.
 
 use klog::TopicKind::{History, Queue};
-use klog::io::{Clock, SystemClock};
 use klog::store::{Message, Setting};
+use klog::{Clock, SystemClock};
 
 use crate::site::Site;
 use crate::stores::*;

@@ -1,11 +1,9 @@
 //! An operator's step out of order destroys neither the state in the cluster nor an earlier restore.
 
 use klog::TopicKind::{History, Queue, Table};
-use klog::io::RealFs;
-use klog::log::CursorOptions;
-use klog::store::admin::Restore;
 use klog::store::{Message, Setting, When};
-use klog::types::Offset;
+use klog::unstable::admin::Restore;
+use klog::{CursorOptions, Offset, RealFs};
 
 use crate::harness::wait_until;
 use crate::site::{Site, noise};

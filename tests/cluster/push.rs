@@ -2,9 +2,7 @@
 
 use std::fs;
 
-use klog::WriteDurability;
-use klog::manager::CreateOptions;
-use klog::types::Offset;
+use klog::{CreateOptions, Offset, WriteDurability};
 
 use crate::harness::wait_until;
 use crate::site::{PASSWORD, Site};

@@ -2,10 +2,9 @@
 
 use std::fs;
 
-use klog::format::builder::BatchOptions;
-use klog::format::codec::Codec;
-use klog::log::AppendOptions;
-use klog::types::Offset;
+use klog::unstable::format::builder::BatchOptions;
+use klog::unstable::format::codec::Codec;
+use klog::{AppendOptions, Offset};
 
 use crate::site::{Site, noise};
 use crate::support::engine::{NOW, Rec, batch, log, rec};

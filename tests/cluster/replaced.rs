@@ -3,9 +3,7 @@
 use std::fs;
 use std::sync::Arc;
 
-use klog::log::Log;
-use klog::manager::Manager;
-use klog::types::Offset;
+use klog::{Log, Manager, Offset};
 
 use crate::harness::wait_until;
 use crate::site::Site;

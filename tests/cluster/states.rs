@@ -4,10 +4,9 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Table};
-use klog::io::RealFs;
-use klog::store::admin::Restore;
 use klog::store::{Message, Nack, Setting, StoreOptions, When};
-use klog::{ErrorKind, Store};
+use klog::unstable::admin::Restore;
+use klog::{ErrorKind, RealFs, Store};
 
 use crate::harness::wait_until;
 use crate::site::{Site, noise};

@@ -9,9 +9,8 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
-use klog::io::SystemClock;
-use klog::service::wait_for_space;
-use klog::{AppendOptions, Clock, ErrorKind, Manager, ManagerOptions, Patience};
+use klog::unstable::service::wait_for_space;
+use klog::{AppendOptions, Clock, ErrorKind, Manager, ManagerOptions, Patience, SystemClock};
 
 use crate::harness::{Background, Cluster, wait_until};
 use crate::site::Site;

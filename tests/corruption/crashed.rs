@@ -3,10 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::inspect::verify::{Severity, verify};
-use klog::io::{SimFs, create_dir_all};
-use klog::manager::{Manager, ManagerOptions, Task};
-use klog::types::{Offset, TopicPartition};
+use klog::unstable::inspect::verify::{Severity, verify};
+use klog::unstable::io::create_dir_all;
+use klog::{Manager, ManagerOptions, Offset, SimFs, Task, TopicPartition};
 
 use crate::sample::DIR;
 use crate::support::engine::{Home, NOW, append_in_epoch, five, t0};

@@ -8,14 +8,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::inspect::copy::copy;
-use klog::inspect::repair::{Method, apply_with};
-use klog::io::{FileSystem, RealFs};
-use klog::log::{CursorOptions, FindingKind, Log, TimeTarget, WriteDurability};
-use klog::manager::{Manager, Task};
 use klog::store::{Message, Setting, StoreOptions};
-use klog::types::{Offset, TimestampMs};
-use klog::{Patience, Store, TopicKind};
+use klog::unstable::backup::copy;
+use klog::unstable::repair::{Method, apply_with};
+use klog::{
+    CursorOptions, FileSystem, FindingKind, Log, Manager, Offset, Patience, RealFs, Store, Task,
+    TimeTarget, TimestampMs, TopicKind, WriteDurability,
+};
 
 use crate::support::engine::{Home, NOW, append, log, rec};
 use crate::support::random::Random;

@@ -2,14 +2,10 @@
 
 use std::fs;
 
-use klog::ErrorKind;
-use klog::format::names::marked_dir_name;
-use klog::format::uuid::Uuid;
-use klog::io::RealFs;
-use klog::log::WriteDurability;
-use klog::manager::{CreateOptions, Pass};
-use klog::types::{Offset, TopicPartition};
+use klog::unstable::format::names::marked_dir_name;
+use klog::unstable::format::uuid::Uuid;
 use klog::unstable::{Evidence, lost_segments};
+use klog::{CreateOptions, ErrorKind, Offset, Pass, RealFs, TopicPartition, WriteDurability};
 
 use crate::support::engine::{Home, NOW, append, fill, log, offsets, rec, t0};
 

@@ -3,10 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::io::FileSystem;
-use klog::io::sim::{Fault, OpKind};
-use klog::manager::{Access, Manager, ManagerOptions};
-use klog::types::Offset;
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{Access, FileSystem, Manager, ManagerOptions, Offset};
 
 use crate::sample::{BATCH_BYTES, Disk, END, segment, settings};
 use crate::support::engine::{Home, NOW, append, fill, five, offsets, rec, t0, v2};

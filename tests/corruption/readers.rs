@@ -1,8 +1,6 @@
 //! What readers do about corruption that the sweep does not produce.
 
-use klog::log::TimeTarget;
-use klog::manager::Access;
-use klog::types::TimestampMs;
+use klog::{Access, TimeTarget, TimestampMs};
 
 use crate::sample::{BATCH_BYTES, Disk, END, segment};
 use crate::shell::run;

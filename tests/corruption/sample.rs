@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
-use klog::io::{FileSystem, OpenMode, SimFs, create_dir_all, read_file};
-use klog::manager::{Access, Manager, ManagerOptions};
+use klog::unstable::io::{OpenMode, create_dir_all, read_file};
+use klog::{Access, FileSystem, Manager, ManagerOptions, SimFs};
 
 use crate::support::engine::{CLEAN_MARKER, Home, NOW, Rec, append, t0, v2};
 

@@ -5,15 +5,15 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::error::Error;
-use klog::format::batches::Batches;
-use klog::format::decoder::RecordDecoder;
-use klog::inspect::repair::{Method, apply_with};
-use klog::inspect::{copy::copy, open_for_reading, verify::verify};
-use klog::io::FileSystem;
-use klog::log::{CursorOptions, FindingKind, Log, ReadOptions};
-use klog::manager::{Access, CleanOptions, Manager};
-use klog::types::Offset;
+use klog::unstable::backup::copy;
+use klog::unstable::format::batches::Batches;
+use klog::unstable::format::decoder::RecordDecoder;
+use klog::unstable::inspect::{open_for_reading, verify::verify};
+use klog::unstable::repair::{Method, apply_with};
+use klog::{
+    Access, CleanOptions, CursorOptions, Error, FileSystem, FindingKind, Log, Manager, Offset,
+    ReadOptions,
+};
 
 use crate::sample::{
     BATCH_BYTES, BATCHES, DIR, Disk, END, SEGMENT_WIDTH, WIDTH, segment, settings, value,

@@ -1,8 +1,6 @@
 //! Aborted records stay invisible when a marker or a transaction index is lost.
 
-use klog::log::{CursorOptions, Isolation};
-use klog::manager::{CleanOptions, Manager};
-use klog::types::Offset;
+use klog::{CleanOptions, CursorOptions, Isolation, Manager, Offset};
 
 use crate::support::command::klog;
 use crate::support::engine::{Home, t0};

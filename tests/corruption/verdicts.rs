@@ -3,10 +3,8 @@
 use std::fmt::Write;
 use std::fs;
 
-use klog::log::CursorOptions;
-use klog::manager::{CreateOptions, Manager};
-use klog::repair::Method;
-use klog::types::TopicPartition;
+use klog::unstable::repair::Method;
+use klog::{CreateOptions, CursorOptions, Manager, TopicPartition};
 
 use crate::damage::repair;
 use crate::support::engine::{Home, fill, t0};

@@ -17,18 +17,17 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use klog::cleaner::examine::{Active, examine};
-use klog::cleaner::pass::{PassOptions, Surroundings, clean};
-use klog::cleaner::watch::Watch;
-use klog::config::ConfigSet;
-use klog::error::Result;
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::control;
-use klog::io::sim::Fault;
-use klog::io::{Clock, FileSystem, ManualClock, SimFs};
-use klog::log::{AppendOptions, CursorOptions, Isolation, Log, Origin};
-use klog::manager::{CreateOptions, Manager, ManagerOptions};
-use klog::types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicPartition};
+use klog::unstable::cleaner::examine::{Active, examine};
+use klog::unstable::cleaner::pass::{PassOptions, Surroundings, clean};
+use klog::unstable::cleaner::watch::Watch;
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::control;
+use klog::unstable::io::sim::Fault;
+use klog::{
+    AppendOptions, Clock, ConfigSet, CreateOptions, CursorOptions, FileSystem, Isolation,
+    LeaderEpoch, Log, Manager, ManagerOptions, ManualClock, Offset, Origin, ProducerId, Result,
+    SimFs, TimestampMs, TopicPartition,
+};
 
 use support::random::Random;
 
@@ -181,7 +180,7 @@ fn is_within(part: &Records, whole: &Records) -> bool {
 fn cut_everywhere(seed: u64, shape: Shape, cuts: u64) -> usize {
     let mut random = Random::new(seed);
     let disk = SimFs::new();
-    klog::io::create_dir_all(&disk, DIR.as_ref()).unwrap();
+    klog::unstable::io::create_dir_all(&disk, DIR.as_ref()).unwrap();
     let manager = open(&disk);
     let log = log_of(&manager);
     fill(&log, &mut random);
@@ -299,7 +298,7 @@ fn a_cut_while_several_segments_are_swapped_in_together_costs_nothing() {
 fn a_failure_of_any_step_of_a_pass_costs_nothing() {
     let mut random = Random::new(7);
     let disk = SimFs::new();
-    klog::io::create_dir_all(&disk, DIR.as_ref()).unwrap();
+    klog::unstable::io::create_dir_all(&disk, DIR.as_ref()).unwrap();
     let manager = open(&disk);
     let log = log_of(&manager);
     fill(&log, &mut random);

@@ -7,12 +7,8 @@ use crate::crash;
 use std::sync::Arc;
 
 use crash::{Record, T};
-use klog::config::Resolved;
-use klog::io::sim::{Fault, OpKind};
-use klog::io::{ManualClock, SimFs};
-use klog::log::{AppendOptions, Log};
-use klog::manager::Manager;
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{AppendOptions, Log, Manager, ManualClock, Offset, Resolved, SimFs, TimestampMs};
 
 const RECORDS: i64 = 12;
 
@@ -33,10 +29,7 @@ fn open(disk: &SimFs, config: &Arc<Resolved>) -> (Manager, Arc<Log>) {
     let clock = Arc::new(ManualClock::new(TimestampMs(T)));
     let manager = crash::open(disk, &clock, config).unwrap();
     let log = manager
-        .get_or_create_log(
-            &crash::partition("a"),
-            &klog::manager::CreateOptions::default(),
-        )
+        .get_or_create_log(&crash::partition("a"), &klog::CreateOptions::default())
         .unwrap();
     (manager, log)
 }
@@ -52,7 +45,7 @@ fn append(log: &Log, value: &str) -> klog::Result<()> {
 /// Twelve records in three segments, durable, all of them held by somebody.
 fn held_log(config: &Arc<Resolved>) -> (SimFs, Manager, Arc<Log>) {
     let disk = SimFs::new();
-    klog::io::create_dir_all(&disk, crash::DIR.as_ref()).unwrap();
+    klog::unstable::io::create_dir_all(&disk, crash::DIR.as_ref()).unwrap();
     let (manager, log) = open(&disk, config);
     for _ in 0..RECORDS {
         append(&log, "old").unwrap();
@@ -198,7 +191,7 @@ fn deleted_records_do_not_come_back_while_a_log_begins_anew_below() {
     ];
     for (name, act) in drops {
         let disk = SimFs::new();
-        klog::io::create_dir_all(&disk, crash::DIR.as_ref()).unwrap();
+        klog::unstable::io::create_dir_all(&disk, crash::DIR.as_ref()).unwrap();
         let (manager, log) = open(&disk, &config);
         manager.truncate_fully(&log, Offset(13), None).unwrap();
         let three = ["13", "14", "15"].map(record);

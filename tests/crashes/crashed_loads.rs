@@ -7,10 +7,9 @@ use crate::crash;
 use std::sync::Arc;
 
 use crash::{Record, T};
-use klog::config::Resolved;
-use klog::format::builder::BatchOptions;
-use klog::io::{FileSystem, ManualClock, OpenMode, SimFs};
-use klog::types::{LeaderEpoch, Offset, TimestampMs};
+use klog::unstable::format::builder::BatchOptions;
+use klog::unstable::io::OpenMode;
+use klog::{FileSystem, LeaderEpoch, ManualClock, Offset, Resolved, SimFs, TimestampMs};
 
 /// How an interrupted replacement of the segments 0 and 10 by two new ones is found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +63,7 @@ fn plain_record(offset: i64) -> Record {
 fn replaced_log(replacement: Replacement) -> (SimFs, Vec<(i64, &'static str)>) {
     let disk = SimFs::new();
     let dir = format!("{}/a-0", crash::DIR);
-    klog::io::create_dir_all(&disk, dir.as_ref()).unwrap();
+    klog::unstable::io::create_dir_all(&disk, dir.as_ref()).unwrap();
     let (first, second) = ((0..10).collect::<Vec<_>>(), (10..20).collect::<Vec<_>>());
     write_segment(&disk, 0, "", &first, "old", false);
     write_segment(&disk, 10, "", &second, "old", false);
@@ -178,7 +177,7 @@ fn what_lies_behind_a_torn_segment_never_comes_back_whatever_crashes_come() {
     for has_index in [true, false] {
         let disk = SimFs::new();
         let dir = format!("{}/a-0", crash::DIR);
-        klog::io::create_dir_all(&disk, dir.as_ref()).unwrap();
+        klog::unstable::io::create_dir_all(&disk, dir.as_ref()).unwrap();
         for (base, torn) in [(0, true), (10, false), (20, false)] {
             write_segment(
                 &disk,
@@ -258,7 +257,7 @@ fn crash_a_split(parts: &[i64], is_torn: bool) {
     let mut offsets: Vec<i64> = parts.iter().flat_map(|&base| base..base + 5).collect();
     let disk = SimFs::new();
     let dir = format!("{}/a-0", crash::DIR);
-    klog::io::create_dir_all(&disk, dir.as_ref()).unwrap();
+    klog::unstable::io::create_dir_all(&disk, dir.as_ref()).unwrap();
     write_segment(&disk, 0, "", &offsets, "old", is_torn);
     disk.sync_all();
     if is_torn {
@@ -310,7 +309,7 @@ fn crash_a_split(parts: &[i64], is_torn: bool) {
 fn ten_segments() -> SimFs {
     let disk = SimFs::new();
     let dir = format!("{}/a-0", crash::DIR);
-    klog::io::create_dir_all(&disk, dir.as_ref()).unwrap();
+    klog::unstable::io::create_dir_all(&disk, dir.as_ref()).unwrap();
     let value = "a long value ".repeat(800);
     for base in (0..1000).step_by(100) {
         let offsets: Vec<i64> = (base..base + 100).collect();

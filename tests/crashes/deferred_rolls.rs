@@ -3,20 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Barrier};
 
-use klog::ErrorKind;
-use klog::config::ConfigSet;
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::inspect::copy::{OnConflict, copy_with};
-use klog::io::sim::{Fault, OpKind};
-use klog::io::{
-    FileOperation, FileSystem, FileWatch, OpenMode, SimFs, WatchedFs, read_file, replace_file,
+use klog::unstable::backup::{OnConflict, copy_with};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::unstable::io::{FileOperation, FileWatch, OpenMode, WatchedFs, read_file, replace_file};
+use klog::{
+    Access, AppendOptions, Background, CleanOptions, ConfigSet, CreateOptions, ErrorKind,
+    FileSystem, Isolation, LeaderEpoch, Log, Manager, ManagerOptions, MissingDir, Offset, Origin,
+    Pass, ProducerId, ProducerStamp, SimFs, TxnMarker,
 };
-use klog::log::{AppendOptions, Isolation, Log, Origin, ProducerStamp, TxnMarker};
-use klog::manager::{
-    Access, CleanOptions, CreateOptions, Manager, ManagerOptions, MissingDir, Pass,
-};
-use klog::service::Background;
-use klog::types::{LeaderEpoch, Offset, ProducerId};
 use parking_lot::Mutex;
 
 use crate::{crash, support};
@@ -346,7 +341,7 @@ fn a_marker_of_a_later_release_fails_the_log() {
     append(&log, "abcd");
     let later = format!(
         "version=2\ncrc32c={:08x}\n",
-        klog::format::crc::crc32c(b"version=2\n")
+        klog::unstable::format::crc::crc32c(b"version=2\n")
     );
     replace_file(&disk, MARKER.as_ref(), later.as_bytes()).unwrap();
     let manager = Manager::open(options(&disk.after_kill(), "")).unwrap();
@@ -404,7 +399,7 @@ fn appends_roll_while_the_background_thread_syncs() {
     let meanwhile = log.recovery_point();
     hold.barrier.wait();
     assert_eq!(meanwhile, Offset(0));
-    let deadline = klog::io::Deadline::after(60_000).unwrap();
+    let deadline = klog::Deadline::after(60_000).unwrap();
     while log.recovery_point() < Offset(9) {
         assert!(!deadline.has_passed());
         std::thread::yield_now();

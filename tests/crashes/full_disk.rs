@@ -19,11 +19,10 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::config::ConfigSet;
-use klog::io::ManualClock;
-use klog::log::{AppendOptions, Log};
-use klog::manager::{CreateOptions, Manager, ManagerOptions, Pass, Task};
-use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::{
+    AppendOptions, ConfigSet, CreateOptions, Log, Manager, ManagerOptions, ManualClock, Offset,
+    Pass, Task, TimestampMs, TopicPartition,
+};
 use klog::{Error, ErrorKind};
 
 use support::child::{self, Worker};

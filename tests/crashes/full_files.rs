@@ -15,11 +15,9 @@ use crate::support;
 
 use std::path::Path;
 
-use klog::error::ErrorKind;
-use klog::format::codec::Codec;
-use klog::format::names::parse_topic_partition;
-use klog::log::AppendOptions;
-use klog::manager::CreateOptions;
+use klog::unstable::format::codec::Codec;
+use klog::unstable::format::names::parse_topic_partition;
+use klog::{AppendOptions, CreateOptions, ErrorKind};
 
 use support::child::{self, Worker};
 use support::engine::{Home, builder, log, offsets, t0};

@@ -12,16 +12,12 @@ use crash::check::{check_opened, is_header_of};
 use crash::model::{Expected, Model};
 use crash::run::Seeds;
 use crash::{Random, Record, T};
-use klog::ErrorKind;
-use klog::config::Resolved;
-use klog::format::batch::{Batch, Next, next_in_memory};
-use klog::io::{ManualClock, SimFs};
-use klog::log::{
-    AppendOptions, CursorOptions, FirstBatch, Isolation, Log, ReadOptions, TimeTarget,
+use klog::unstable::format::batch::{Batch, Next, next_in_memory};
+use klog::{
+    AppendOptions, CreateOptions, CursorOptions, ErrorKind, FirstBatch, HighWatermarks, Isolation,
+    Log, Manager, ManualClock, Offset, ReadOptions, Resolved, SimFs, TimeTarget, TimestampMs,
     WriteDurability,
 };
-use klog::manager::{CreateOptions, HighWatermarks, Manager};
-use klog::types::{Offset, TimestampMs};
 
 const SEEDS: u64 = 640;
 

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use klog::config::ConfigSet;
-use klog::inspect::Selection;
-use klog::io::RealFs;
-use klog::{BackupOptions, CursorOptions, FileSystem, Isolation, Manager, Offset};
+use klog::unstable::inspect::Selection;
+use klog::{
+    BackupOptions, ConfigSet, CursorOptions, FileSystem, Isolation, Manager, Offset, RealFs,
+};
 
 use crate::support::engine::{Home, t0};
 use crate::support::producing::step;
@@ -98,7 +98,12 @@ fn producers_and_transactions_of_deleted_segments_are_kept() {
         })
     };
     let before = snapshots(&home);
-    assert_eq!(klog::format::snapshot::parse(&before[0]).unwrap().len(), 3);
+    assert_eq!(
+        klog::unstable::format::snapshot::parse(&before[0])
+            .unwrap()
+            .len(),
+        3
+    );
 
     corrupt_checkpoint(&home);
     back_up(&home, &copy);

@@ -4,12 +4,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::ConfigSet;
-use klog::format::builder::BatchOptions;
-use klog::io::{FileSystem, ManualClock, OpenMode, SimFs, read_file};
-use klog::log::{AppendOptions, Log, TimeTarget};
-use klog::manager::{Manager, ManagerOptions, MissingDir};
-use klog::types::{Offset, ProducerId, TimestampMs};
+use klog::unstable::format::builder::BatchOptions;
+use klog::unstable::io::{OpenMode, read_file};
+use klog::{
+    AppendOptions, ConfigSet, FileSystem, Log, Manager, ManagerOptions, ManualClock, MissingDir,
+    Offset, ProducerId, SimFs, TimeTarget, TimestampMs,
+};
 
 use crate::support::engine::{NOW, batch, rec, t0};
 use crate::support::producing::{aborted, step};

@@ -18,11 +18,9 @@ use std::env;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::format::codec::Codec;
-use klog::format::names::parse_topic_partition;
-use klog::log::{AppendOptions, Log, WriteDurability};
-use klog::manager::{Manager, Pass};
-use klog::types::Offset;
+use klog::unstable::format::codec::Codec;
+use klog::unstable::format::names::parse_topic_partition;
+use klog::{AppendOptions, Log, Manager, Offset, Pass, WriteDurability};
 
 use support::child::{self, Worker};
 use support::engine::{Home, NOW, builder, log, rec, scan, segments};

@@ -12,14 +12,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::config::{ConfigSet, Resolved};
-use klog::format::builder::BatchBuilder;
-use klog::io::sim::{Fault, OpKind};
-use klog::io::{FileSystem, ManualClock, SimFs};
-use klog::log::{AppendOptions, CursorOptions, Log, WriteDurability};
-use klog::manager::{CreateOptions, Manager, ManagerOptions, Pass, Task};
-use klog::types::{Offset, TimestampMs, TopicPartition};
-use klog::{Error, ErrorKind, EventKind, EventOptions, EventStream};
+use klog::unstable::format::builder::BatchBuilder;
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{
+    AppendOptions, ConfigSet, CreateOptions, CursorOptions, Error, ErrorKind, EventKind,
+    EventOptions, EventStream, FileSystem, Log, Manager, ManagerOptions, ManualClock, Offset, Pass,
+    Resolved, SimFs, Task, TimestampMs, TopicPartition, WriteDurability,
+};
 
 use crate::crash::MANIFEST;
 

@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
-use klog::Error;
-use klog::config::{ConfigSet, Resolved};
-use klog::format::batch::{Batch, HEADER_BYTES, seal};
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::{Codec, Compressor, Lz4Header};
-use klog::format::crc::crc32;
-use klog::format::legacy::{OldMessage, write_message, write_wrapper};
-use klog::io::{FileSystem, ManualClock, SimFs};
-use klog::log::{AppendOptions, AppendResult, Log, ReadOptions};
-use klog::manager::{CreateOptions, Manager, ManagerOptions, MissingDir};
-use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::unstable::format::batch::{Batch, HEADER_BYTES, seal};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::{Codec, Compressor, Lz4Header};
+use klog::unstable::format::crc::crc32;
+use klog::unstable::format::legacy::{OldMessage, write_message, write_wrapper};
+use klog::{
+    AppendOptions, AppendResult, ConfigSet, CreateOptions, Error, FileSystem, Log, Manager,
+    ManagerOptions, ManualClock, MissingDir, Offset, ReadOptions, Resolved, SimFs, TimestampMs,
+    TopicPartition,
+};
 
 use super::Choices;
 use super::batch::decode;
@@ -30,13 +29,13 @@ pub(super) fn body(data: &[u8]) {
     let manager = Manager::open(ManagerOptions {
         dirs: vec!["/data".into()],
         missing_dir: MissingDir::Refuse,
-        access: klog::manager::Access::Own,
+        access: klog::Access::Own,
         config,
         fs: Arc::new(disk),
         clock: Arc::new(ManualClock::new(NOW)),
         recovery_threads: Some(1),
         broker_epoch: -1,
-        high_watermarks: klog::manager::HighWatermarks::FollowEnd,
+        high_watermarks: klog::HighWatermarks::FollowEnd,
         progress: None,
     })
     .unwrap();

@@ -6,10 +6,10 @@ mod encoding;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::ConfigSet;
-use klog::format::crc::crc32c;
-use klog::io::{EntryKind, SimFs};
+use klog::unstable::format::crc::crc32c;
+use klog::unstable::io::EntryKind;
 use klog::unstable::{EntryHeader, EntrySink, Receiver, Restore, Summary};
+use klog::{ConfigSet, SimFs};
 
 use super::Choices;
 use super::disk::sealed;

@@ -1,14 +1,14 @@
 //! Batches of magic 2: header, records, and all codecs around them.
 
-use klog::format::batch::{
+use klog::unstable::format::batch::{
     Batch, BatchHeader, HEADER_BYTES, Next, TimestampType, next_in_memory, seal, set_max_timestamp,
     stamp,
 };
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::{Codec, Compressor, Lz4Header};
-use klog::format::decoder::RecordDecoder;
-use klog::format::record::Header;
-use klog::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::{Codec, Compressor, Lz4Header};
+use klog::unstable::format::decoder::RecordDecoder;
+use klog::unstable::format::record::Header;
+use klog::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
 use super::Choices;
 

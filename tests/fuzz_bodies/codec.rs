@@ -1,6 +1,6 @@
 //! Compressed streams: what is read is bounded and does not depend on how it is read; what is written is read back.
 
-use klog::format::codec::{Codec, Compressor, Decompressor, Lz4Header};
+use klog::unstable::format::codec::{Codec, Compressor, Decompressor, Lz4Header};
 
 /// No more is read of a stream: a small one may stand for gigabytes.
 const READ_MAX: usize = 2 * 1024 * 1024;

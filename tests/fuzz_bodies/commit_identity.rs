@@ -1,6 +1,6 @@
 //! The metadata of klog's offset commits, which names the consumed records.
 
-use klog::io::SimFs;
+use klog::SimFs;
 use klog::{AppendOptions, BatchBuilder, CreateOptions, Header, Offset, TopicPartition};
 
 use super::disk::{LOG_DIR, NOW, RECORDS, log_of, open, put, put_segment, with_length};

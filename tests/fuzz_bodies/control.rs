@@ -1,11 +1,11 @@
 //! Control records.
 
-use klog::format::batch::Batch;
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::control::{self, ABORT, COMMIT, ControlBatch};
-use klog::format::decoder::RecordDecoder;
-use klog::types::{Offset, ProducerId, TimestampMs};
+use klog::unstable::format::batch::Batch;
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::control::{self, ABORT, COMMIT, ControlBatch};
+use klog::unstable::format::decoder::RecordDecoder;
 use klog::{ErrorKind, Result};
+use klog::{Offset, ProducerId, TimestampMs};
 
 use super::Choices;
 

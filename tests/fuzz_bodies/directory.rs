@@ -6,18 +6,18 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use klog::config::{ConfigSet, Resolved};
-use klog::format::batch::HEADER_BYTES;
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::{Codec, Compressor};
-use klog::format::crc::crc32c;
-use klog::format::legacy::{OldMessage, write_message, write_wrapper};
-use klog::inspect::{DumpOptions, dump};
-use klog::io::{FileSystem, ManualClock, OpenMode, SimFs};
-use klog::log::{AppendOptions, ControlRecords, CursorOptions, FindingKind, Log};
-use klog::manager::{Manager, ManagerOptions, MissingDir};
-use klog::types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicPartition};
-use klog::{Error, ErrorKind};
+use klog::unstable::format::batch::HEADER_BYTES;
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::{Codec, Compressor};
+use klog::unstable::format::crc::crc32c;
+use klog::unstable::format::legacy::{OldMessage, write_message, write_wrapper};
+use klog::unstable::inspect::{DumpOptions, dump};
+use klog::unstable::io::OpenMode;
+use klog::{
+    AppendOptions, ConfigSet, ControlRecords, CursorOptions, Error, ErrorKind, FileSystem,
+    FindingKind, LeaderEpoch, Log, Manager, ManagerOptions, ManualClock, MissingDir, Offset,
+    ProducerId, Resolved, SimFs, TimestampMs, TopicPartition,
+};
 
 use super::Choices;
 
@@ -247,7 +247,7 @@ fn batch(choices: &mut Choices<'_>, out: &mut Vec<u8>, base: i64) -> i64 {
         let at = choices.below(HEADER_BYTES);
         bytes[at] = choices.u8();
         if choices.below(2) == 1 {
-            klog::format::batch::seal(bytes);
+            klog::unstable::format::batch::seal(bytes);
         }
     }
     out.extend_from_slice(bytes);
@@ -266,13 +266,13 @@ fn open(disk: &SimFs, config: &Arc<Resolved>) -> Result<Manager, Error> {
     Manager::open(ManagerOptions {
         dirs: vec![DIR.into()],
         missing_dir: MissingDir::Refuse,
-        access: klog::manager::Access::Own,
+        access: klog::Access::Own,
         config: Arc::clone(config),
         fs: Arc::new(disk.clone()),
         clock: Arc::new(ManualClock::new(NOW)),
         recovery_threads: Some(1),
         broker_epoch: -1,
-        high_watermarks: klog::manager::HighWatermarks::FollowEnd,
+        high_watermarks: klog::HighWatermarks::FollowEnd,
         progress: None,
     })
 }
@@ -461,9 +461,9 @@ fn see(log: &Arc<Log>) -> Seen {
         TimestampMs(1_700_000_000_001),
         TimestampMs(i64::MAX),
     ] {
-        let _ = log.offset_for_timestamp(klog::log::TimeTarget::At(target));
+        let _ = log.offset_for_timestamp(klog::TimeTarget::At(target));
     }
-    let _ = log.offset_for_timestamp(klog::log::TimeTarget::MaxTimestamp);
+    let _ = log.offset_for_timestamp(klog::TimeTarget::MaxTimestamp);
     Seen {
         start: info.log_start_offset,
         end: info.log_end_offset,

@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::format::builder::BatchOptions;
-use klog::format::crc::crc32c;
-use klog::io::{OpenMode, SimFs, create_dir_all, read_file};
+use klog::SimFs;
+use klog::unstable::format::builder::BatchOptions;
+use klog::unstable::format::crc::crc32c;
+use klog::unstable::io::{OpenMode, create_dir_all, read_file};
 use klog::{
     BatchBuilder, ConfigSet, FileSystem, Log, Manager, ManagerOptions, ManualClock, Offset,
     TimestampMs, TopicPartition,

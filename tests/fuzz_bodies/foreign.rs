@@ -3,11 +3,11 @@
 
 use std::ptr::null_mut;
 
-use klog::ffi::codec::{klog_decode, klog_decode_packed};
-use klog::ffi::constants::{KLOG_ERR_BUFFER_TOO_SMALL, KLOG_OK, KLOG_READ_CONTROL};
-use klog::ffi::types::{klog_header, klog_read_result, klog_record};
-use klog::format::batch::{Batch, HEADER_BYTES, seal};
-use klog::format::batches::Batches;
+use klog::unstable::ffi::codec::{klog_decode, klog_decode_packed};
+use klog::unstable::ffi::constants::{KLOG_ERR_BUFFER_TOO_SMALL, KLOG_OK, KLOG_READ_CONTROL};
+use klog::unstable::ffi::types::{klog_header, klog_read_result, klog_record};
+use klog::unstable::format::batch::{Batch, HEADER_BYTES, seal};
+use klog::unstable::format::batches::Batches;
 
 use super::batch::{Decoded, decode};
 
@@ -135,7 +135,7 @@ fn owned(record: &klog_record) -> Decoded {
         count => unsafe { std::slice::from_raw_parts(record.headers, size(count)) },
     };
     Decoded {
-        offset: klog::types::Offset(record.offset),
+        offset: klog::Offset(record.offset),
         timestamp: record.timestamp_ms,
         sequence: record.sequence,
         key: bytes(record.key, record.key_len),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use klog::io::SimFs;
+use klog::SimFs;
 use klog::{ErrorKind, Manager, ManagerOptions, Offset, WriteDurability};
 
 use super::disk::{DIR, LOG_DIR, RECORDS, get, log_of, open, put, put_segment, sealed, unsealed};

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use klog::format::crc::crc32c;
-use klog::format::offset_index::{self, OffsetEntry};
-use klog::format::snapshot;
-use klog::format::time_index::{self, TimeEntry};
-use klog::format::txn_index::{self, AbortedTxn};
-use klog::state::producers::Producers;
-use klog::types::{Offset, ProducerId, TimestampMs};
+use klog::unstable::format::crc::crc32c;
+use klog::unstable::format::offset_index::{self, OffsetEntry};
+use klog::unstable::format::snapshot;
+use klog::unstable::format::time_index::{self, TimeEntry};
+use klog::unstable::format::txn_index::{self, AbortedTxn};
+use klog::unstable::state::producers::Producers;
+use klog::{Offset, ProducerId, TimestampMs};
 
 use super::Choices;
 

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use klog::config::Suspension;
-use klog::format::partition_metadata;
-use klog::format::schema::{Bytes, Json, Message, Reading, group, metadata};
-use klog::inspect::verify::verify;
-use klog::io::SimFs;
+use klog::SimFs;
+use klog::unstable::config::Suspension;
+use klog::unstable::format::partition_metadata;
+use klog::unstable::format::schema::{Bytes, Json, Message, Reading, group, metadata};
+use klog::unstable::inspect::verify::verify;
 use klog::{
     ConfigEntry, ConfigSet, ConfigSource, CreateOptions, ErrorKind, Manager, Offset,
     TopicPartition, Uuid, WriteDurability,

@@ -1,6 +1,6 @@
 //! `klog.journal`. The first byte of an input asks for correct checksums, which would otherwise reject nearly every mutation.
 
-use klog::format::crc::crc32c;
+use klog::unstable::format::crc::crc32c;
 use klog::{Access, ConfigSet, ErrorKind, Manager, ManagerOptions, SimFs};
 
 use super::disk::{DIR, LOG_DIR, get, put, put_segment};
@@ -39,7 +39,7 @@ pub(super) fn body(data: &[u8]) {
     }
     put(&disk, &journal, &file);
     let before = get(&disk, &segment).unwrap();
-    klog::inspect::verify::verify(&disk, DIR.as_ref(), None).unwrap();
+    klog::unstable::inspect::verify::verify(&disk, DIR.as_ref(), None).unwrap();
     for (access, salvages) in [
         (Access::ReadOnly, false),
         (Access::Own, false),

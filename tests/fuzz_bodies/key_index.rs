@@ -3,9 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::io::SimFs;
 use klog::store::{KeyRange, Message, SimMachine, SimProcess, StoreOptions};
-use klog::{ManualClock, Offset, Patience, TopicKind};
+use klog::{ManualClock, Offset, Patience, SimFs, TopicKind};
 
 use super::disk::{DIR, NOW, put};
 

@@ -1,10 +1,10 @@
 //! Messages of magic 0 and 1, and compressed wrappers around them.
 
-use klog::format::batch::{Batch, BatchHeader, Next, next_in_memory};
-use klog::format::codec::{Codec, Compressor, Decompressor, Lz4Header};
-use klog::format::decoder::RecordDecoder;
-use klog::format::legacy::{self, OldMessage, write_message, write_wrapper};
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::format::batch::{Batch, BatchHeader, Next, next_in_memory};
+use klog::unstable::format::codec::{Codec, Compressor, Decompressor, Lz4Header};
+use klog::unstable::format::decoder::RecordDecoder;
+use klog::unstable::format::legacy::{self, OldMessage, write_message, write_wrapper};
+use klog::{Offset, TimestampMs};
 
 use super::Choices;
 use super::batch::{BODY_MAX, Decoded, Outcome, decode};

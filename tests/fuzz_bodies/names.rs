@@ -3,11 +3,11 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 
-use klog::format::names::{
+use klog::unstable::format::names::{
     CLUSTER_METADATA_TOPIC, DirKind, FileState, SegmentFile, SegmentFileKind, check_topic,
     classify_dir, parse_topic_partition,
 };
-use klog::types::{Offset, TopicPartition};
+use klog::{Offset, TopicPartition};
 
 pub(super) fn body(data: &[u8]) {
     let name = OsStr::from_bytes(data);

@@ -5,11 +5,10 @@
 
 use std::fmt::Write as _;
 
-use klog::config::{Suspension, parse_properties};
-use klog::format::writer_history::WrittenBy;
-use klog::io::SimFs;
-use klog::manager::stored_log_id;
-use klog::{ConfigEntry, ConfigSet, ConfigSource, ErrorKind, FileSystem, Log, Offset, Uuid};
+use klog::unstable::config::{Suspension, parse_properties};
+use klog::unstable::format::writer_history::WrittenBy;
+use klog::unstable::manager::stored_log_id;
+use klog::{ConfigEntry, ConfigSet, ConfigSource, ErrorKind, FileSystem, Log, Offset, SimFs, Uuid};
 
 use super::Choices;
 use super::disk::{
@@ -259,7 +258,7 @@ pub(super) fn incomplete_copy(data: &[u8]) {
         &content_of(flags, choices.0),
     );
     let says_so = |text: &str| text.contains("incomplete copy");
-    let verdict = klog::inspect::verify::verify(&disk, DIR.as_ref(), None).unwrap();
+    let verdict = klog::unstable::inspect::verify::verify(&disk, DIR.as_ref(), None).unwrap();
     assert!(verdict.flaws.iter().any(|flaw| says_so(&flaw.what)));
     let manager = open(&disk);
     assert!(manager.report().iter().any(|found| says_so(&found.text)));
@@ -431,7 +430,7 @@ pub(super) fn inventory(data: &[u8]) {
     let marker = format!("{LOG_DIR}/09223372036854775807.txnindex.deleted");
     put(&disk, &marker, b"");
     let is_reported = || {
-        let verdict = klog::inspect::verify::verify(&disk, DIR.as_ref(), None).unwrap();
+        let verdict = klog::unstable::inspect::verify::verify(&disk, DIR.as_ref(), None).unwrap();
         let mut flaws = verdict.flaws.iter();
         flaws.any(|flaw| flaw.mend.contains("deleting klog.inventory"))
     };
@@ -440,7 +439,7 @@ pub(super) fn inventory(data: &[u8]) {
     let fs: std::sync::Arc<dyn FileSystem> = std::sync::Arc::new(disk.clone());
     let config = ConfigSet::broker().resolve().unwrap().into();
     let (_, findings) =
-        klog::backup::copy(&fs, DIR.as_ref(), "/copy".as_ref(), &[], &config).unwrap();
+        klog::unstable::backup::copy(&fs, DIR.as_ref(), "/copy".as_ref(), &[], &config).unwrap();
     let has_failed = |found: &klog::Finding| found.kind == klog::FindingKind::Failed;
     assert_eq!(
         findings.iter().any(has_failed),
@@ -460,7 +459,7 @@ pub(super) fn inventory_seeds() -> Vec<Vec<u8>> {
     let disk = SimFs::new();
     put_segment(&disk, LOG_DIR, 0);
     let segment = get(&disk, &format!("{LOG_DIR}/{:020}.log", 0)).unwrap();
-    let (len, crc) = (segment.len(), klog::format::crc::crc32c(&segment));
+    let (len, crc) = (segment.len(), klog::unstable::format::crc::crc32c(&segment));
     let own = format!("folder a-0\nfile {len} {crc:08x} a-0/{:020}.log\n", 0);
     vec![
         [&[0], stored].concat(),

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use klog::io::SimFs;
 use klog::store::{
     JobFilter, Message, Retries, SimMachine, SimProcess, StoreOptions, SubscribeOptions,
     Subscription, When,
 };
-use klog::{ErrorKind, ManualClock, Patience, TimestampMs, TopicKind, TopicPartition};
+use klog::{ErrorKind, ManualClock, Patience, SimFs, TimestampMs, TopicKind, TopicPartition};
 
 use super::disk::{DIR, NOW, get, open, put, sealed};
 

@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use klog::config::{ConfigSet, parse_properties};
-use klog::format::checkpoint;
-use klog::format::epoch_checkpoint::{self, EpochEntry};
-use klog::format::meta_properties;
-use klog::format::partition_metadata;
-use klog::format::uuid::Uuid;
-use klog::state::epochs::EpochCache;
-use klog::types::{LeaderEpoch, Offset, TopicPartition};
-use klog::{Error, ErrorKind};
+use klog::unstable::config::parse_properties;
+use klog::unstable::format::checkpoint;
+use klog::unstable::format::epoch_checkpoint::{self, EpochEntry};
+use klog::unstable::format::meta_properties;
+use klog::unstable::format::partition_metadata;
+use klog::unstable::format::uuid::Uuid;
+use klog::unstable::state::epochs::EpochCache;
+use klog::{ConfigSet, Error, ErrorKind, LeaderEpoch, Offset, TopicPartition};
 
 fn assert_kind(error: &Error, kind: ErrorKind) {
     assert_eq!(error.kind(), kind, "{error:?}");

@@ -1,6 +1,6 @@
 //! Variable-length integers.
 
-use klog::format::varint::{
+use klog::unstable::format::varint::{
     MAX_VARINT_BYTES, MAX_VARLONG_BYTES, read_unsigned_varint, read_varint, read_varlong,
     varint_len, varlong_len, write_unsigned_varint, write_varint, write_varlong,
 };

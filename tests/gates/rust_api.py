@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""The Rust gate: every public path, hidden or not, with its signature, read from rustdoc's JSON output.
+"""The Rust gate: every documented path with its signature, read from rustdoc's JSON output.
 
 Structs that can be built by literal, exhaustive enums and traits also get a line that lists their members, so that a new
 field, variant or required method is a break. Types are identified by name, so an item may move if it is re-exported.
-The paths in UNSTABLE are not part of a release.
+Hidden items are not part of a release.
 """
 
 import json
@@ -12,12 +12,15 @@ import os
 from gate import RELEASED, ROOT, TARGET, edited, main, missing, run, scratch, write_lines
 
 JSON = ["-Zunstable-options", "--output-format=json", "--document-hidden-items", "--cap-lints=allow"]
-UNSTABLE = ("klog::unstable", "klog::ffi::testing")
 
 
 def tagged(value):
     """Splits one of rustdoc's enum values into its tag and content."""
     return (value, None) if isinstance(value, str) else next(iter(value.items()))
+
+
+def is_hidden(item):
+    return any("doc(hidden)" in str(attribute) for attribute in item["attrs"])
 
 
 class Api:
@@ -69,7 +72,7 @@ class Api:
             self.add(path, "exhaustive", shape, *sorted(member["name"] for member in members))
 
     def visit(self, item, path):
-        if path in UNSTABLE:
+        if is_hidden(item) or path == "klog::unstable":
             return
         kind, inner = tagged(item["inner"])
         generics = self.show(inner.get("generics")) if isinstance(inner, dict) else ""
@@ -100,6 +103,8 @@ class Api:
     def module(self, module, path):
         for child in map(self.item, module["items"]):
             use = child["inner"].get("use")
+            if is_hidden(child):
+                continue
             if not use:
                 self.visit(child, f"{path}::{child['name']}")
             elif not self.item(use["id"]):
@@ -154,7 +159,7 @@ pub struct Log { end: u64, }
 pub enum Codec { Gzip, }
 #[non_exhaustive] pub enum Kind { Io, }
 pub trait Clock { fn now(&self); }
-pub mod unstable { pub fn for_the_command() {} }
+#[doc(hidden)] pub mod inner { pub fn for_the_command() {} }
 """
 
 
@@ -171,6 +176,7 @@ main(
     lambda old, new: missing(sample(SAMPLE), sample(edited(SAMPLE, old, new))),
     breaks={
         "removed function": ("pub fn open", "fn open"),
+        "hidden module": ("pub mod", "#[doc(hidden)] pub mod"),
         "changed parameter": ("&str", "&[u8]"),
         "public field in a literal struct": ("u32,", "u32, pub more: u8"),
         "private field in a literal struct": ("u32,", "u32, more: u8"),
@@ -181,8 +187,7 @@ main(
     },
     additions={
         "new function": ("", "pub fn more() {}"),
-        "removed unstable function": ("pub fn for_the_command() {}", ""),
-        "hidden module": ("pub mod", "#[doc(hidden)] pub mod"),
+        "removed hidden function": ("pub fn for_the_command() {}", ""),
         "moved and re-exported": ("pub mod log", "pub mod log { pub use crate::moved::open; } mod moved"),
         "field in an opaque struct": ("u64,", "u64, pub more: u8"),
         "variant in a non-exhaustive enum": ("Io,", "Io, More"),

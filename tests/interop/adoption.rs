@@ -3,8 +3,7 @@
 use std::ffi::OsStr;
 use std::path::Path;
 
-use klog::log::AppendOptions;
-use klog::types::{LeaderEpoch, Offset};
+use klog::{AppendOptions, LeaderEpoch, Offset};
 
 use crate::broker::{Known, append, home_at, place, transact};
 use crate::kafka::ensure_same_dump;
@@ -42,7 +41,7 @@ fn written_by_klog(home: &Home) -> Known {
 }
 
 /// The first batch of a producer: three records with the sequences 0 to 2.
-fn idempotent(log: &klog::log::Log, id: i64) -> Vec<Seen> {
+fn idempotent(log: &klog::Log, id: i64) -> Vec<Seen> {
     let first = log.end_offset().0;
     let seen: Vec<Seen> = (first..first + 3)
         .map(|offset| Seen {
@@ -55,8 +54,8 @@ fn idempotent(log: &klog::log::Log, id: i64) -> Vec<Seen> {
         .iter()
         .map(|r| rec(log.now().0, &r.key, &r.value))
         .collect();
-    let options = klog::format::builder::BatchOptions {
-        producer_id: klog::types::ProducerId(id),
+    let options = klog::unstable::format::builder::BatchOptions {
+        producer_id: klog::ProducerId(id),
         producer_epoch: 0,
         base_sequence: 0,
         ..Default::default()

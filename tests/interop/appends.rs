@@ -1,15 +1,16 @@
 //! Batches of clients, good and bad in every field: Kafka and klog accept the same, store the same, and refuse the rest for
 //! the same reason, record by record (state.md 2, 3).
 
-use klog::error::{Error, ErrorKind};
-use klog::format::batch::{Batch, HEADER_BYTES, seal};
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::{Codec, Compressor, Lz4Header};
-use klog::format::decoder::RecordDecoder;
-use klog::format::legacy::{OldMessage, write_message, write_wrapper};
-use klog::format::record::Header;
-use klog::log::{AppendOptions, AppendResult, Log, ReadOptions};
-use klog::types::{LeaderEpoch, Offset, TimestampMs};
+use klog::unstable::format::batch::{Batch, HEADER_BYTES, seal};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::{Codec, Compressor, Lz4Header};
+use klog::unstable::format::decoder::RecordDecoder;
+use klog::unstable::format::legacy::{OldMessage, write_message, write_wrapper};
+use klog::unstable::format::record::Header;
+use klog::{
+    AppendOptions, AppendResult, Error, ErrorKind, LeaderEpoch, Log, Offset, ReadOptions,
+    TimestampMs,
+};
 
 use crate::kafka::{KafkaLog, Opening, field, number_of};
 use crate::support::engine::{Home, NOW, t0};

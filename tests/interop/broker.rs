@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::format::codec::Codec;
-use klog::io::{Clock, SystemClock};
-use klog::log::{AppendOptions, Log, ProducerStamp, TxnMarker};
-use klog::manager::{CleanOptions, Manager, Pass, Roll};
-use klog::types::ProducerId;
+use klog::unstable::format::codec::Codec;
+use klog::{
+    AppendOptions, CleanOptions, Clock, Log, Manager, Pass, ProducerId, ProducerStamp, Roll,
+    SystemClock, TxnMarker,
+};
 use tempfile::TempDir;
 
 use crate::kafka::ensure_same_dump;
@@ -178,7 +178,10 @@ pub(crate) fn read(log: &Arc<Log>) -> Vec<Seen> {
 fn ensure_in_order(manager: &Manager) {
     assert_eq!(crate::support::engine::repairs(manager), []);
     assert!(manager.failed_logs().is_empty());
-    assert_eq!(manager.open_counts(), klog::manager::OpenCounts::default());
+    assert_eq!(
+        manager.open_counts(),
+        klog::unstable::manager::OpenCounts::default()
+    );
 }
 
 #[test]

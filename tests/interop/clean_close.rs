@@ -2,11 +2,9 @@
 
 use std::fs;
 
-use klog::format::builder::BatchOptions;
-use klog::format::codec::Codec;
-use klog::log::AppendOptions;
-use klog::manager::{Manager, ManagerOptions};
-use klog::types::{ProducerId, TimestampMs};
+use klog::unstable::format::builder::BatchOptions;
+use klog::unstable::format::codec::Codec;
+use klog::{AppendOptions, Manager, ManagerOptions, ProducerId, TimestampMs};
 
 use crate::kafka::{KafkaLog, Opening, ensure_kafka_takes_it_as_it_is, ensure_same_dump};
 use crate::support::engine::{Home, NOW, Rec, batch, builder, log};
@@ -16,7 +14,7 @@ use crate::support::tree;
 use crate::written::{home_at, write_all_kinds};
 
 /// Random records, with keys if the log is compacted, as a broker's internal topics are.
-fn records_for(log: &klog::log::Log, random: &mut Random) -> Vec<crate::support::engine::Rec> {
+fn records_for(log: &klog::Log, random: &mut Random) -> Vec<crate::support::engine::Rec> {
     let mut records = any_records(random);
     if log.config().cleanup_policy.compact {
         for record in &mut records {

@@ -4,8 +4,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use klog::format::legacy::{OldMessage, write_message};
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::format::legacy::{OldMessage, write_message};
+use klog::{Offset, TimestampMs};
 
 use crate::kafka::{dump_like_kafka, ensure_same_dump, referee, unlike};
 use crate::support::canonical::{LogLines, Text};

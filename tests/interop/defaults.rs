@@ -3,9 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use klog::log::{AppendOptions, ProducerStamp};
-use klog::manager::{CleanOptions, Manager, Roll};
-use klog::types::ProducerId;
+use klog::{AppendOptions, CleanOptions, Manager, ProducerId, ProducerStamp, Roll};
 
 use crate::broker::{home_at, place, read};
 use crate::kafka::{ensure_kafka_takes_it_as_it_is, ensure_same_dump};

@@ -6,10 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use klog::error::ErrorKind;
-use klog::log::{Cursor, CursorOptions, Isolation, Log};
-use klog::manager::Manager;
-use klog::types::{Offset, TopicPartition};
+use klog::{Cursor, CursorOptions, ErrorKind, Isolation, Log, Manager, Offset, TopicPartition};
 
 use crate::broker::{home_at, place};
 use crate::support::broker::{Broker, Seen, Wants};
@@ -107,7 +104,7 @@ impl Drop for OnDrop<'_> {
     }
 }
 
-fn seen_of(record: &klog::format::record::Record<'_>) -> Seen {
+fn seen_of(record: &klog::unstable::format::record::Record<'_>) -> Seen {
     let text = |bytes: Option<&[u8]>| String::from_utf8(bytes.unwrap().to_vec()).unwrap();
     Seen {
         offset: record.offset.0,

@@ -2,12 +2,10 @@
 
 use std::io::Write as _;
 
-use klog::error::ErrorKind;
-use klog::format::batch::{self, HEADER_BYTES};
-use klog::format::builder::BatchOptions;
-use klog::format::codec::Codec;
-use klog::log::{AppendOptions, CursorOptions};
-use klog::types::{LeaderEpoch, Offset};
+use klog::unstable::format::batch::{self, HEADER_BYTES};
+use klog::unstable::format::builder::BatchOptions;
+use klog::unstable::format::codec::Codec;
+use klog::{AppendOptions, CursorOptions, ErrorKind, LeaderEpoch, Offset};
 
 use crate::kafka::ensure_same_dump;
 use crate::support::canonical::record_line;

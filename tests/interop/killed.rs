@@ -9,8 +9,8 @@ use crate::support::child::{self, Worker};
 use crate::support::engine::{Home, builder, log};
 use crate::support::random::{Random, any_records};
 use crate::support::tree;
-use klog::format::codec::Codec;
-use klog::log::{AppendOptions, WriteDurability};
+use klog::unstable::format::codec::Codec;
+use klog::{AppendOptions, WriteDurability};
 
 const KILLS: usize = 12;
 const TEST: &str = "killed::after_each_kill_kafka_and_klog_have_the_same_and_nothing_is_lost";

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::format::meta_properties;
+use klog::unstable::format::meta_properties;
 use klog::{ConfigSet, CreateOptions, ErrorKind, Manager, ManagerOptions, TopicPartition, Uuid};
 
 use crate::kafka::referee;

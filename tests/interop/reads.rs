@@ -3,8 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::log::{FirstBatch, Log, ReadOptions, TimeTarget};
-use klog::types::Offset;
+use klog::{FirstBatch, Log, Offset, ReadOptions, TimeTarget};
 
 use crate::kafka::{KafkaLog, Opening, field, number_of};
 use crate::support::canonical::{hex, unhex};

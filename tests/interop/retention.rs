@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use klog::error::ErrorKind;
-use klog::format::builder::BatchOptions;
-use klog::log::{AppendOptions, Log, Origin};
-use klog::manager::{Manager, Pass};
-use klog::types::{LeaderEpoch, Offset, TimestampMs};
+use klog::unstable::format::builder::BatchOptions;
+use klog::{
+    AppendOptions, ErrorKind, LeaderEpoch, Log, Manager, Offset, Origin, Pass, TimestampMs,
+};
 
 use crate::kafka::{KafkaLog, Opening, field, number_of};
 use crate::support::engine::{Home, NOW, batch, rec, segments, t0};
@@ -104,7 +103,7 @@ impl Pair {
         let n = random.below(4) + 1;
         let records: Vec<_> = (0..n).map(|_| rec(ts, "key", "some value")).collect();
         let mut bytes = batch(&records, &BatchOptions::default());
-        klog::format::batch::stamp(&mut bytes, self.log.end_offset(), LeaderEpoch(0));
+        klog::unstable::format::batch::stamp(&mut bytes, self.log.end_offset(), LeaderEpoch(0));
         let options = AppendOptions {
             origin: Origin::Replication,
             ..AppendOptions::default()

@@ -2,10 +2,9 @@
 
 use std::path::Path;
 
-use klog::format::builder::BatchOptions;
-use klog::format::codec::Codec;
-use klog::log::AppendOptions;
-use klog::types::{LeaderEpoch, ProducerId, TimestampMs};
+use klog::unstable::format::builder::BatchOptions;
+use klog::unstable::format::codec::Codec;
+use klog::{AppendOptions, LeaderEpoch, ProducerId, TimestampMs};
 
 use crate::kafka::{KafkaLog, Opening, ensure_same_dump, partition_files, referee};
 use crate::support::canonical::{hex, unhex};
@@ -42,7 +41,7 @@ fn an_uncompressed_batch_has_the_bytes_of_kafkas() {
         let append_time = random.once_in(4).then(|| NOW + random.between(0, 1000));
         let base = *random.pick(&[0, 1, 127, 1 << 33, i64::MAX / 2]);
         let options = BatchOptions {
-            base_offset: klog::types::Offset(base),
+            base_offset: klog::Offset(base),
             leader_epoch: LeaderEpoch(random.between(-1, 5) as i32),
             log_append_time: append_time.map(TimestampMs),
             producer_id: ProducerId(if with_producer {

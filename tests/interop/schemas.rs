@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use klog::format::schema::{
+use klog::unstable::format::schema::{
     Default, Field, Kind, Message, consumer, group, metadata, raft, share, transaction,
 };
 use serde_json::Value;

@@ -3,11 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::format::codec::Codec;
-use klog::format::uuid::Uuid;
-use klog::log::{AppendOptions, Log};
-use klog::manager::{CreateOptions, Manager};
-use klog::types::{LeaderEpoch, TimestampMs, TopicPartition};
+use klog::unstable::format::codec::Codec;
+use klog::unstable::format::uuid::Uuid;
+use klog::{AppendOptions, CreateOptions, LeaderEpoch, Log, Manager, TimestampMs, TopicPartition};
 
 use crate::kafka::ensure_same_dump;
 use crate::support::canonical::{Text, record_line};

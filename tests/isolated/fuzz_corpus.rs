@@ -22,7 +22,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use fuzz_bodies::{TARGETS, Target};
-use klog::io::{FileSystem, OpenMode, RealFs};
+use klog::unstable::io::OpenMode;
+use klog::{FileSystem, RealFs};
 use random::Random;
 
 /// Memory that a body may hold at once, whatever its input.
@@ -230,7 +231,7 @@ fn the_targets_of_libfuzzer_are_these() {
     if let Some(corpus) = std::env::var_os("KLOG_SEED_CORPUS") {
         for target in TARGETS {
             let dir = Path::new(&corpus).join(target.name);
-            klog::io::create_dir_all(&RealFs, &dir).unwrap();
+            klog::unstable::io::create_dir_all(&RealFs, &dir).unwrap();
             for (i, seed) in (target.seeds)().iter().enumerate() {
                 let file = RealFs
                     .open(&dir.join(format!("seed-{i}")), OpenMode::Truncate)

@@ -6,12 +6,12 @@ use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::ConfigSet;
-use klog::format::builder::BatchBuilder;
-use klog::inspect::Job;
-use klog::io::{Deadline, RealFs, default_max_open, thread};
-use klog::manager::MissingDir;
-use klog::{AppendOptions, CreateOptions, Manager, ManagerOptions, TopicPartition};
+use klog::unstable::format::builder::BatchBuilder;
+use klog::unstable::io::{default_max_open, thread};
+use klog::{
+    AppendOptions, ConfigSet, CreateOptions, Deadline, Job, Manager, ManagerOptions, MissingDir,
+    RealFs, TopicPartition,
+};
 
 thread_local! {
     static SCRATCH: [Cell<u8>; 1 << 20] = const { [const { Cell::new(0) }; 1 << 20] };

@@ -10,8 +10,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
-use klog::manager::{CreateOptions, Manager};
-use klog::types::TopicPartition;
+use klog::{CreateOptions, Manager, TopicPartition};
 
 use support::engine::{Home, NOW, append, offsets, rec};
 

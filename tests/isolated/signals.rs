@@ -14,9 +14,9 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicI32, AtomicU64, AtomicUsize, Ordering::SeqCst};
 
-use klog::ffi::cancel::*;
-use klog::ffi::constants::*;
-use klog::ffi::types::*;
+use klog::unstable::ffi::cancel::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::types::*;
 
 thread_local! {
     static IN_HANDLER: Cell<bool> = const { Cell::new(false) };
@@ -103,14 +103,14 @@ fn a_token_is_fired_in_a_signal_handler() {
     options.dirs = dirs.as_ptr();
     options.dir_count = 1;
     let mut owner = klog_manager { id: 0 };
-    let opened = klog::ffi::manager::klog_manager_open(
+    let opened = klog::unstable::ffi::manager::klog_manager_open(
         &raw const options,
         &raw mut owner,
         std::ptr::null_mut(),
     );
     assert_eq!(opened, KLOG_OK);
     let mut events = klog_events { id: 0 };
-    let streamed = klog::ffi::events::klog_events_open(
+    let streamed = klog::unstable::ffi::events::klog_events_open(
         owner,
         KLOG_EVENT_ROLLED,
         0,
@@ -126,7 +126,7 @@ fn a_token_is_fired_in_a_signal_handler() {
     let place = buf.as_mut_ptr() as usize;
     let answer = support::asleep::woken(
         || {
-            klog::ffi::events::klog_events_poll(
+            klog::unstable::ffi::events::klog_events_poll(
                 events,
                 place as *mut std::ffi::c_void,
                 64,
@@ -158,7 +158,7 @@ fn a_token_is_fired_in_a_signal_handler() {
         let sleeper = scope.spawn(move || {
             // SAFETY: it takes nothing and never fails.
             tell.send(unsafe { libc::gettid() }).unwrap();
-            klog::ffi::events::klog_events_poll(
+            klog::unstable::ffi::events::klog_events_poll(
                 events,
                 place as *mut std::ffi::c_void,
                 64,
@@ -177,6 +177,7 @@ fn a_token_is_fired_in_a_signal_handler() {
     });
     assert_eq!(ended, KLOG_ERR_CANCELLED);
     assert_eq!(TOUCHED.load(SeqCst), 0, "memory was allocated or freed");
-    let closed = klog::ffi::manager::klog_manager_close(owner, 0, -1, std::ptr::null_mut());
+    let closed =
+        klog::unstable::ffi::manager::klog_manager_close(owner, 0, -1, std::ptr::null_mut());
     assert_eq!(closed, KLOG_OK);
 }

@@ -14,17 +14,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use klog::config::ConfigSet;
-use klog::error::ErrorKind;
-use klog::format::codec::Codec;
-use klog::io::SimFs;
-use klog::io::sim::{Fault, OpKind};
-use klog::log::{AppendOptions, Condition, Log, ProducerStamp, WaitKind, WriteDurability};
-use klog::manager::{Manager, ManagerOptions, MissingDir};
-use klog::service::{
-    Appender, AppenderOptions, AppenderThread, CancelToken, Leftover, Patience, Ticket, wait,
+use klog::unstable::format::codec::Codec;
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::unstable::service::wait;
+use klog::{
+    AppendOptions, Appender, AppenderOptions, AppenderThread, CancelToken, Condition, ConfigSet,
+    ErrorKind, Leftover, Log, Manager, ManagerOptions, MissingDir, Offset, Patience, ProducerId,
+    ProducerStamp, SimFs, Ticket, WaitKind, WriteDurability,
 };
-use klog::types::{Offset, ProducerId};
 
 use support::asleep::{all_woken, woken};
 use support::engine::{Home, NOW, Rec, fill, offsets, rec, scan, t0};
@@ -143,7 +140,7 @@ fn an_add_that_is_refused_leaves_the_others_of_its_batch() {
     let first = add_one(&a, "a");
     let refused = a.add(&Patience::ENDLESS, |builder| {
         rec(NOW, "b", "v").push_to(builder);
-        builder.push(klog::types::TimestampMs(-5), None, None, [].into_iter())
+        builder.push(klog::TimestampMs(-5), None, None, [].into_iter())
     });
     let refused = refused.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::InvalidTimestamp);
@@ -484,7 +481,7 @@ fn the_sequence_numbers_of_a_producer_go_on_from_batch_to_batch() {
     assert_eq!(got(&a, refused), Err(ErrorKind::MessageTooLarge));
     let last = add_one(&a, "c");
     assert_eq!(got(&a, last), Ok((2, 2)));
-    let mut cursor = t.cursor(Offset(0), klog::log::CursorOptions::default());
+    let mut cursor = t.cursor(Offset(0), klog::CursorOptions::default());
     let sequences: Vec<i32> = (cursor.next_records(10).unwrap().iter())
         .map(|record| record.sequence)
         .collect();
@@ -507,7 +504,7 @@ fn options_that_make_no_sense_are_refused() {
             ..AppendOptions::default()
         },
         AppendOptions {
-            origin: klog::log::Origin::Replication,
+            origin: klog::Origin::Replication,
             ..AppendOptions::default()
         },
     ] {

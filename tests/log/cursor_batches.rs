@@ -12,15 +12,15 @@ use crate::crash;
 
 use std::sync::Arc;
 
-use klog::ErrorKind;
-use klog::format::batch::{Batch, BatchHeader, seal};
-use klog::format::codec::Codec;
-use klog::format::decoder::RecordDecoder;
-use klog::format::record::Record as Decoded;
-use klog::io::{FileSystem, ManualClock, OpenMode, SimFs, read_file};
-use klog::log::{AppendOptions, CursorOptions, Log};
-use klog::manager::CreateOptions;
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::format::batch::{Batch, BatchHeader, seal};
+use klog::unstable::format::codec::Codec;
+use klog::unstable::format::decoder::RecordDecoder;
+use klog::unstable::format::record::Record as Decoded;
+use klog::unstable::io::{OpenMode, read_file};
+use klog::{
+    AppendOptions, CreateOptions, CursorOptions, ErrorKind, FileSystem, Log, ManualClock, Offset,
+    SimFs, TimestampMs,
+};
 
 use crash::run::Seeds;
 use crash::{DIR, Random, Record, T, batch_of, config, partition};

@@ -9,9 +9,7 @@
 
 use crate::support;
 
-use klog::error::{Error, ErrorKind};
-use klog::log::TimeTarget;
-use klog::types::TimestampMs;
+use klog::{Error, ErrorKind, TimeTarget, TimestampMs};
 
 use support::engine::{Home, NOW, append, fill, offsets, read, rec, segments, t0};
 

@@ -12,13 +12,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use crash::{Random, Record, T};
-use klog::ErrorKind;
-use klog::format::batch::{Batch, Next, next_in_memory};
-use klog::format::decoder::RecordDecoder;
-use klog::io::{ManualClock, SimFs};
-use klog::log::{AppendOptions, Isolation, Log, ProducerStamp, ReadOptions, TimeTarget, TxnMarker};
-use klog::manager::{CreateOptions, Manager};
-use klog::types::{Offset, ProducerId, TimestampMs};
+use klog::unstable::format::batch::{Batch, Next, next_in_memory};
+use klog::unstable::format::decoder::RecordDecoder;
+use klog::{
+    AppendOptions, CreateOptions, ErrorKind, Isolation, Log, Manager, ManualClock, Offset,
+    ProducerId, ProducerStamp, ReadOptions, SimFs, TimeTarget, TimestampMs, TxnMarker,
+};
 
 /// Ends the threads that wait for it, also when an assertion failed.
 struct SetOnDrop<'a>(&'a AtomicBool);

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::io::Deadline;
-use klog::service::{Patience, next_records_waiting};
-use klog::{CursorOptions, Error, ErrorKind, Isolation, Log, Offset};
+use klog::unstable::service::next_records_waiting;
+use klog::{CursorOptions, Deadline, Error, ErrorKind, Isolation, Log, Offset, Patience};
 
 use crate::support::engine::{Home, read, t0};
 use crate::support::producing::step;

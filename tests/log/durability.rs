@@ -10,8 +10,7 @@ use crate::support;
 
 use std::fs;
 
-use klog::log::{AppendOptions, WriteDurability};
-use klog::types::Offset;
+use klog::{AppendOptions, Offset, WriteDurability};
 
 use support::engine::{Home, NOW, append, builder, fill, five, rec, t0};
 

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use klog::config::ConfigSet;
-use klog::format::builder::BatchBuilder;
-use klog::log::{AppendOptions, CursorOptions, Log};
-use klog::manager::{CreateOptions, Manager, ManagerOptions};
-use klog::types::{Offset, TopicPartition};
+use klog::unstable::format::builder::BatchBuilder;
+use klog::{
+    AppendOptions, ConfigSet, CreateOptions, CursorOptions, Log, Manager, ManagerOptions, Offset,
+    TopicPartition,
+};
 
 use crate::support::{random::Random, tree};
 

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use klog::format::batch::stamp;
-use klog::inspect::verify::verify;
-use klog::io::RealFs;
-use klog::log::{AppendOptions, CursorOptions, Isolation, Log, Origin};
-use klog::manager::CleanOptions;
-use klog::types::{LeaderEpoch, Offset};
+use klog::unstable::format::batch::stamp;
+use klog::unstable::inspect::verify::verify;
+use klog::{
+    AppendOptions, CleanOptions, CursorOptions, Isolation, LeaderEpoch, Log, Offset, Origin, RealFs,
+};
 
 use crate::support::engine::{Home, offsets, t0};
 use crate::support::producing::{aborted, step};

@@ -13,13 +13,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Barrier};
 
-use klog::ErrorKind;
-use klog::error::Result;
-use klog::io::sim::{Fault, OpKind};
-use klog::io::{FileSystem, SimFs};
-use klog::log::{AppendOptions, Log, WriteDurability};
-use klog::manager::{CreateOptions, Manager, ManagerOptions};
-use klog::types::Offset;
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{
+    AppendOptions, CreateOptions, ErrorKind, FileSystem, Log, Manager, ManagerOptions, Offset,
+    Result, SimFs, WriteDurability,
+};
 
 use crash::{Random, Record, T, config, partition};
 

@@ -11,14 +11,11 @@ use crate::support;
 
 use std::sync::Arc;
 
-use klog::error::ErrorKind;
-use klog::format::legacy::{OldMessage, write_message};
-use klog::log::{
-    AppendOptions, AppendResult, FirstBatch, Isolation, Log, Origin, ReadCut, ReadOptions,
-    ReadResult,
+use klog::unstable::format::legacy::{OldMessage, write_message};
+use klog::{
+    AppendOptions, AppendResult, ErrorKind, FirstBatch, Isolation, LeaderEpoch, Log, Manager,
+    Offset, Origin, ReadCut, ReadOptions, ReadResult, TimestampMs,
 };
-use klog::manager::Manager;
-use klog::types::{LeaderEpoch, Offset, TimestampMs};
 
 use support::engine::{Home, NOW, segments, t0, v2};
 use support::producing::step;

@@ -8,7 +8,7 @@
 
 use crate::support;
 
-use klog::log::AppendOptions;
+use klog::AppendOptions;
 
 use support::engine::{
     Home, NOW, append, append_in_epoch, builder, epochs, five, offsets, read, rec, segments, t0,

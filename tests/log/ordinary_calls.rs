@@ -1,7 +1,7 @@
 //! With default settings, a call removes no more than it was asked to, and drops no input.
 
-use klog::format::builder::BatchOptions;
-use klog::log::Origin;
+use klog::Origin;
+use klog::unstable::format::builder::BatchOptions;
 use klog::{AppendOptions, ErrorKind, Offset};
 
 use crate::support::engine::{Home, NOW, append, batch, five, offsets, t0};
@@ -59,7 +59,7 @@ fn only_a_follower_ignores_a_partial_batch() {
     let whole = batch(
         &five(NOW),
         &BatchOptions {
-            leader_epoch: klog::types::LeaderEpoch(0),
+            leader_epoch: klog::LeaderEpoch(0),
             ..BatchOptions::default()
         },
     );

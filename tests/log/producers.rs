@@ -8,18 +8,17 @@
 
 use crate::support;
 
-use klog::error::ErrorKind::{
+use klog::ErrorKind::{
     InvalidProducerEpoch, InvalidTxnState, OutOfOrderSequenceNumber, RecordListTooLarge,
     TransactionCoordinatorFenced,
 };
-use klog::log::Origin;
-use klog::types::TimestampMs;
+use klog::{Origin, TimestampMs};
 
 use support::engine::{Home, NOW, epochs, log, segments, t0};
 use support::producing::{aborted, queue, step};
 
 /// A home whose log leaves its high watermark to the test.
-fn manual(home: &Home) -> (klog::manager::Manager, std::sync::Arc<klog::log::Log>) {
+fn manual(home: &Home) -> (klog::Manager, std::sync::Arc<klog::Log>) {
     let manager = home.open();
     let log = t0(&manager);
     log.leave_high_watermark_to_caller().unwrap();
@@ -268,13 +267,13 @@ fn hc38_without_snapshots_a_clean_log_is_read_again() {
     let (manager, log) = manual(&home);
     step("I 5/0 0+1").at_offsets(&log, 0, 0);
     step("T 7/0 0+1").at_offsets(&log, 1, 1);
-    log.set_high_watermark(klog::types::Offset(2)).unwrap();
+    log.set_high_watermark(klog::Offset(2)).unwrap();
     assert_eq!(log.last_stable_offset().0, 1);
     manager.close().unwrap();
     assert!(home.is_clean() && home.has("2.snapshot"));
     home.remove("2.snapshot");
     let (_manager, log) = manual(&home);
-    log.set_high_watermark(klog::types::Offset(2)).unwrap();
+    log.set_high_watermark(klog::Offset(2)).unwrap();
     assert_eq!(
         (queue(&log, 5), queue(&log, 7), log.last_stable_offset().0),
         ("0..0@0..0".to_owned(), "0..0@1..1".to_owned(), 1)

@@ -10,10 +10,8 @@ use crate::support;
 
 use std::sync::Arc;
 
-use klog::error::ErrorKind;
-use klog::format::batch;
-use klog::log::{AppendOptions, CursorOptions, FirstBatch, Log, ReadOptions};
-use klog::types::Offset;
+use klog::unstable::format::batch;
+use klog::{AppendOptions, CursorOptions, ErrorKind, FirstBatch, Log, Offset, ReadOptions};
 
 use support::engine::{Home, NOW, append, fill, five, offsets, read, rec, scan, t0, v2};
 
@@ -121,7 +119,7 @@ fn a_cursor_goes_on_where_it_was_also_inside_a_batch_and_after_new_appends() {
     let log = t0(&home.open());
     append(&log, &five(1000));
     let mut cursor = log.cursor(Offset(1), CursorOptions::default());
-    let take = |cursor: &mut klog::log::Cursor, max| {
+    let take = |cursor: &mut klog::Cursor, max| {
         cursor
             .next_records(max)
             .unwrap()

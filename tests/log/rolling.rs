@@ -8,10 +8,7 @@
 
 use crate::support;
 
-use klog::config::ConfigSet;
-use klog::error::ErrorKind;
-use klog::log::{AppendOptions, Log};
-use klog::types::TimestampMs;
+use klog::{AppendOptions, ConfigSet, ErrorKind, Log, TimestampMs};
 
 use support::engine::{Home, NOW, append, builder, fill, five, offsets, rec, segments, t0};
 

@@ -16,11 +16,11 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use klog::error::Result;
-use klog::io::{FileOperation, FileWatch, RealFs, WatchedFs};
-use klog::log::{AppendOptions, Log, WriteDurability};
-use klog::manager::{HighWatermarks, Manager, ManagerOptions, MissingDir};
-use klog::types::Offset;
+use klog::unstable::io::{FileOperation, FileWatch, WatchedFs};
+use klog::{
+    AppendOptions, HighWatermarks, Log, Manager, ManagerOptions, MissingDir, Offset, RealFs,
+    Result, WriteDurability,
+};
 
 use support::engine::{Home, NOW, builder, offsets, rec, t0};
 
@@ -72,10 +72,10 @@ fn open(home: &Home, gate: &Arc<Gate>) -> Manager {
     Manager::open(ManagerOptions {
         dirs: vec![home.dir.clone()],
         missing_dir: MissingDir::Refuse,
-        access: klog::manager::Access::Own,
+        access: klog::Access::Own,
         config: home.config(),
         fs: Arc::new(WatchedFs::new(Arc::new(RealFs), Arc::clone(gate) as _)),
-        clock: Arc::clone(&home.clock) as Arc<dyn klog::io::Clock>,
+        clock: Arc::clone(&home.clock) as Arc<dyn klog::Clock>,
         recovery_threads: Some(1),
         broker_epoch: -1,
         high_watermarks: HighWatermarks::FollowEnd,

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use klog::error::ErrorKind;
-use klog::format::codec::Codec;
-use klog::log::{
-    AppendOptions, Cursor, CursorOptions, FirstBatch, Isolation, Log, ReadCut, ReadOptions,
+use klog::unstable::format::codec::Codec;
+use klog::{
+    AppendOptions, CleanOptions, Cursor, CursorOptions, ErrorKind, FirstBatch, Isolation, Log,
+    Manager, Offset, ReadCut, ReadOptions, Roll,
 };
-use klog::manager::{CleanOptions, Manager, Roll};
-use klog::types::Offset;
 
 use crate::support::engine::{Home, NOW, Rec, builder, fill, offsets, rec, t0};
 use crate::support::producing::step;

@@ -10,9 +10,8 @@ use crate::support;
 
 use std::sync::Arc;
 
-use klog::error::ErrorKind;
-use klog::format::codec::Codec;
-use klog::log::{AppendOptions, Log, TimeTarget};
+use klog::unstable::format::codec::Codec;
+use klog::{AppendOptions, ErrorKind, Log, TimeTarget};
 
 use support::engine::{Home, NOW, append, append_in_epoch, builder, five, rec, t0};
 

@@ -10,15 +10,12 @@ use crate::support;
 
 use std::sync::Arc;
 
-use klog::error::ErrorKind;
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::record::Header;
-use klog::log::{
-    AppendOptions, CursorOptions, Isolation, LeaderEpochRule, Log, Origin, ReadCut, ReadOptions,
-    ReadResult,
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::record::Header;
+use klog::{
+    AppendOptions, CursorOptions, ErrorKind, Isolation, LeaderEpoch, LeaderEpochRule, Log, Manager,
+    Offset, Origin, ProducerId, ReadCut, ReadOptions, ReadResult, TimestampMs,
 };
-use klog::manager::Manager;
-use klog::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
 use support::engine::{Home, NOW, t0};
 use support::producing::{aborted, step, two_aborted};
@@ -423,7 +420,7 @@ fn a_control_batch_that_is_far_larger_than_a_marker_ends_nothing() {
     assert_eq!(refused.kind(), ErrorKind::InvalidRecord, "{refused}");
     assert_eq!(log.end_offset(), Offset(2));
     // A leader's is stored as it is, and the transaction goes on.
-    klog::format::batch::stamp(&mut bytes, Offset(2), LeaderEpoch(0));
+    klog::unstable::format::batch::stamp(&mut bytes, Offset(2), LeaderEpoch(0));
     append(&bytes, Origin::Replication).unwrap();
     let seen = |log: &Log| (log.end_offset(), lso(log), log.producers(), aborted(log));
     let before = seen(&log);

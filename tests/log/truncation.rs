@@ -10,10 +10,10 @@ use crate::support;
 
 use std::sync::Arc;
 
-use klog::error::ErrorKind;
-use klog::log::{AppendOptions, Isolation, LeaderEpochRule, Log, Origin, ReadOptions};
-use klog::manager::Manager;
-use klog::types::{LeaderEpoch, Offset};
+use klog::{
+    AppendOptions, ErrorKind, Isolation, LeaderEpoch, LeaderEpochRule, Log, Manager, Offset,
+    Origin, ReadOptions,
+};
 
 use support::engine::{
     Home, NOW, append_in_epoch, epochs, fill, five, offsets, rec, segments, t0, v2,
@@ -146,7 +146,7 @@ fn e16_leader_epochs_through_the_log() {
 fn kept(base: i64, n: i64, epoch: i32) -> Vec<u8> {
     let pairs: Vec<(&str, &str)> = (0..n).map(|_| ("k", "v")).collect();
     let mut bytes = v2(base, &pairs);
-    klog::format::batch::stamp(&mut bytes, Offset(base), LeaderEpoch(epoch));
+    klog::unstable::format::batch::stamp(&mut bytes, Offset(base), LeaderEpoch(epoch));
     bytes
 }
 
@@ -207,13 +207,13 @@ fn e16_what_a_follower_appends() {
     assert_eq!(kind(&kept(15, 1, -1), 6), ErrorKind::InvalidArgument);
     let mut old = Vec::new();
     for offset in [15, 16] {
-        let message = klog::format::legacy::OldMessage {
+        let message = klog::unstable::format::legacy::OldMessage {
             offset: Offset(offset),
-            timestamp: klog::types::TimestampMs(NOW),
+            timestamp: klog::TimestampMs(NOW),
             key: Some(b"k"),
             value: Some(b"v"),
         };
-        klog::format::legacy::write_message(&mut old, 1, 0, &message);
+        klog::unstable::format::legacy::write_message(&mut old, 1, 0, &message);
     }
     follow(&old, 6).unwrap();
     assert_eq!((epochs(&log), log.end_offset().0), (vec![], 17));
@@ -246,7 +246,7 @@ fn log_md_9_2_edges() {
     assert!(manager.truncate_to(&log, Offset(3)).unwrap());
     assert_eq!(ends(&log), (3, 3, 3));
     let found = log
-        .offset_for_timestamp(klog::log::TimeTarget::MaxTimestamp)
+        .offset_for_timestamp(klog::TimeTarget::MaxTimestamp)
         .unwrap();
     assert!(found.is_none(), "{found:?}");
     manager.abandon();
@@ -288,11 +288,11 @@ fn a_reader_that_is_ahead_of_a_cut_is_told_so() {
     let manager = home.open();
     let log = t0(&manager);
     fill(&log, 10);
-    let mut cursor = log.cursor(Offset(8), klog::log::CursorOptions::default());
+    let mut cursor = log.cursor(Offset(8), klog::CursorOptions::default());
     assert_eq!(cursor.next_records(1).unwrap().len(), 1);
     manager.truncate_to(&log, Offset(5)).unwrap();
     let error = log
-        .read(Offset(8), &mut [0; 100], &klog::log::ReadOptions::default())
+        .read(Offset(8), &mut [0; 100], &klog::ReadOptions::default())
         .unwrap_err();
     assert_eq!(error.kind(), ErrorKind::OffsetOutOfRange);
     fill(&log, 1);
@@ -494,7 +494,7 @@ fn log_md_14_5_the_log_start_goes_up_and_segments_go() {
     let (manager, log) = six_segments(&home);
     log.leave_high_watermark_to_caller().unwrap();
     let retained = |expected: &[i64]| {
-        manager.retain(&log, klog::manager::Pass::Apply).unwrap();
+        manager.retain(&log, klog::Pass::Apply).unwrap();
         assert_eq!(bases(&log), expected);
     };
     log.set_high_watermark(Offset(20)).unwrap();

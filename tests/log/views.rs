@@ -15,12 +15,11 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use klog::error::ErrorKind;
-use klog::format::batches::Batches;
-use klog::io::{RealFs, UnmappedFs};
-use klog::log::{FirstBatch, Isolation, Log, ReadCut, ReadOptions, View};
-use klog::manager::Manager;
-use klog::types::Offset;
+use klog::unstable::format::batches::Batches;
+use klog::unstable::io::UnmappedFs;
+use klog::{
+    ErrorKind, FirstBatch, Isolation, Log, Manager, Offset, ReadCut, ReadOptions, RealFs, View,
+};
 
 use support::engine::{Home, NOW, append, fill, five, offsets, rec, t0};
 
@@ -177,9 +176,9 @@ fn a_view_outlives_retention_deletion_and_the_close_of_everything() {
         manager.pinned_bytes(),
         (first.bytes.len() + last.bytes.len()) as u64
     );
-    home.clock.set(klog::types::TimestampMs(NOW + 1_000_000));
+    home.clock.set(klog::TimestampMs(NOW + 1_000_000));
     log.delete_records(Offset(4)).unwrap();
-    manager.retain(&log, klog::manager::Pass::Apply).unwrap();
+    manager.retain(&log, klog::Pass::Apply).unwrap();
     log.remove_retired().unwrap();
     assert!(!home.has("0.log"));
     first.check();
@@ -333,9 +332,7 @@ fn a_view_of_a_follower_is_one_of_the_owners_files() {
 }
 
 fn t0_of(manager: &Manager) -> Arc<Log> {
-    manager
-        .log(&klog::types::TopicPartition::new("t", 0))
-        .unwrap()
+    manager.log(&klog::TopicPartition::new("t", 0)).unwrap()
 }
 
 /// Views are taken, kept and looked at while the log is cut and written anew: each stays what it was, and each is whole.

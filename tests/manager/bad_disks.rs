@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::io::sim::{Fault, OpKind};
+use klog::unstable::io::sim::{Fault, OpKind};
 use klog::{
     ConfigSet, CreateOptions, Error, ErrorKind, EventKind, EventOptions, EventStream, FileSystem,
     Log, Manager, ManagerOptions, MissingDir, Offset, SimFs, TopicPartition, WriteDurability,

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::io::{DirEntry, File, FileLock, OpenMode, Stat};
+use klog::unstable::io::{DirEntry, File, FileLock, OpenMode, Stat};
 use klog::{
     ConfigSet, CreateOptions, ErrorKind, FileSystem, Log, Manager, ManagerOptions, Offset,
     Resolved, Result, SimFs, TimestampMs, TopicPartition,
@@ -130,7 +130,7 @@ fn a_copy_reports_the_second_of_two_colliding_topics() {
     create(&source, "/ext4", "orders", 0).unwrap();
     source.close().unwrap();
     let (copied, findings) =
-        klog::inspect::copy::copy(&fs, Path::new("/ext4"), Path::new("/apfs"), &[], &config())
+        klog::unstable::backup::copy(&fs, Path::new("/ext4"), Path::new("/apfs"), &[], &config())
             .unwrap();
     assert_eq!(copied.len(), 1);
     let errors: Vec<_> = findings.iter().filter_map(|f| f.status).collect();

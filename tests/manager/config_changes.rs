@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use klog::config::{ConfigSet, Effect, KeyDescription, Scope, describe};
-use klog::io::ManualClock;
-use klog::log::{AppendOptions, CursorOptions, Log};
-use klog::manager::{CreateOptions, Manager, ManagerOptions, Pass, Task};
-use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::unstable::config::{Effect, KeyDescription, Scope, describe};
+use klog::{
+    AppendOptions, ConfigSet, CreateOptions, CursorOptions, Log, Manager, ManagerOptions,
+    ManualClock, Offset, Pass, Task, TimestampMs, TopicPartition,
+};
 use klog::{Error, ErrorKind};
 
 use support::engine::{self, Home, NOW, builder, rec, segments, t0};
@@ -85,7 +85,7 @@ impl Open {
         let (_, batch) = engine::read(&self.log, at.0, 1).unwrap();
         format!(
             "{:?}",
-            klog::format::batch::Batch::new(&batch)
+            klog::unstable::format::batch::Batch::new(&batch)
                 .unwrap()
                 .header()
                 .attributes
@@ -489,8 +489,8 @@ fn the_other_dynamic_keys_of_the_broker_count_at_once() {
     let home = Home::new();
     let manager = home.open();
     let log = t0(&manager);
-    let stamp = klog::log::ProducerStamp {
-        id: klog::types::ProducerId(7),
+    let stamp = klog::ProducerStamp {
+        id: klog::ProducerId(7),
         epoch: 0,
         base_sequence: 0,
         is_transactional: false,

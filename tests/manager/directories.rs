@@ -13,12 +13,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::config::ConfigSet;
-use klog::error::{Error, ErrorKind};
-use klog::format::uuid::Uuid;
-use klog::log::{FindingKind, Log};
-use klog::manager::{CreateOptions, Manager, ManagerOptions, MissingDir};
-use klog::types::TopicPartition;
+use klog::unstable::format::uuid::Uuid;
+use klog::{
+    ConfigSet, CreateOptions, Error, ErrorKind, FindingKind, Log, Manager, ManagerOptions,
+    MissingDir, TopicPartition,
+};
 
 use support::engine::{CLEAN_MARKER, fill, log, offsets};
 use support::tree;
@@ -98,7 +97,7 @@ impl Dirs {
 }
 
 fn name(partition: &str) -> TopicPartition {
-    klog::format::names::parse_topic_partition(partition).unwrap()
+    klog::unstable::format::names::parse_topic_partition(partition).unwrap()
 }
 
 fn failures(manager: &Manager) -> Vec<Option<ErrorKind>> {

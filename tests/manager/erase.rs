@@ -4,10 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::ConfigSet;
-use klog::io::{ManualClock, SimFs};
-use klog::manager::{Manager, ManagerOptions, MissingDir, Pass};
-use klog::types::TimestampMs;
+use klog::{ConfigSet, Manager, ManagerOptions, ManualClock, MissingDir, Pass, SimFs, TimestampMs};
 
 use crate::support::engine::{NOW, append, rec, scan, t0};
 

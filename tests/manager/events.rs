@@ -12,11 +12,10 @@ use crate::support;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::error::ErrorKind;
-use klog::log::{Event, EventKind, Log};
-use klog::manager::{Manager, Pass, Task};
-use klog::service::{Descriptor, EventOptions, EventStream, Take};
-use klog::types::{Offset, TimestampMs};
+use klog::{
+    Descriptor, ErrorKind, Event, EventKind, EventOptions, EventStream, Log, Manager, Offset, Pass,
+    Take, Task, TimestampMs,
+};
 
 use support::asleep::woken;
 use support::engine::{Home, NOW, fill, log, t0};
@@ -180,9 +179,9 @@ fn who_comes_after_the_opening_hears_what_it_found() {
 
 /// Opens with a text of properties, in which a key that nobody knows is a warning.
 fn open_with_text(home: &Home, text: &str) -> Manager {
-    use klog::config::ConfigSet;
-    use klog::io::Clock;
-    use klog::manager::ManagerOptions;
+    use klog::Clock;
+    use klog::ConfigSet;
+    use klog::ManagerOptions;
     let mut set = ConfigSet::broker();
     set.load_properties(text.as_bytes()).unwrap();
     let config = Arc::new(set.resolve().unwrap());
@@ -236,7 +235,7 @@ fn a_directory_that_goes_offline_and_tasks_that_fail_are_told() {
 fn a_directory_that_cannot_be_opened_is_told_once() {
     let (home, other) = (Home::new(), Home::new());
     std::fs::write(other.dir.join("meta.properties"), "version=7\n").unwrap();
-    let manager = klog::manager::Manager::open(klog::manager::ManagerOptions::new(
+    let manager = klog::Manager::open(klog::ManagerOptions::new(
         vec![home.dir.clone(), other.dir.clone()],
         home.config(),
     ))
@@ -297,7 +296,7 @@ fn an_event_that_is_put_back_comes_again() {
     log(&manager, "t-1");
     let mut offered = 0;
     let taken = events
-        .poll_each(&klog::service::Patience::ENDLESS, |_| {
+        .poll_each(&klog::Patience::ENDLESS, |_| {
             offered += 1;
             if offered == 1 {
                 Take::More

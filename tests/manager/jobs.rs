@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use klog::io::{FileOperation, FileWatch, WatchedFs};
+use klog::unstable::io::{FileOperation, FileWatch, WatchedFs};
 use klog::{BackupOptions, Deadline, ErrorKind, FindingKind, Job, Offset, RealFs, WriteDurability};
 
 use crate::support::asleep::woken;

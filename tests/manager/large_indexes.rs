@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::io::sim::{Fault, OpKind};
-use klog::io::{FileSystem, OpenMode, SimFs, read_file};
-use klog::log::{Log, ReadOptions, TimeTarget};
-use klog::manager::{Access, Manager, ManagerOptions, Pass};
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::unstable::io::{OpenMode, read_file};
+use klog::{
+    Access, FileSystem, Log, Manager, ManagerOptions, Offset, Pass, ReadOptions, SimFs, TimeTarget,
+    TimestampMs,
+};
 
 use crate::support::engine::{Home, NOW, append, rec, t0};
 use crate::support::random::Random;

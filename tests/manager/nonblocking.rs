@@ -1,7 +1,7 @@
 //! Appends with `KLOG_APPEND_NONBLOCK`.
 
-use klog::log::WriteDurability::{PageCache, Synced};
-use klog::types::LeaderEpoch;
+use klog::LeaderEpoch;
+use klog::WriteDurability::{PageCache, Synced};
 use klog::{AppendOptions, ErrorKind, Log, Manager, Offset, SimFs};
 
 use crate::support::engine::{Home, NOW, builder, log, rec};

@@ -82,7 +82,8 @@ fn checkpoints_and_flushes_of_all_logs_run_beside_creations_and_deletions() {
             fill(&new, 2);
             manager.delete_records(&new, Offset(1)).unwrap();
             for _ in 0..3 {
-                let stored = klog::io::read_file(&disk, "/d/log-start-offset-checkpoint".as_ref());
+                let stored =
+                    klog::unstable::io::read_file(&disk, "/d/log-start-offset-checkpoint".as_ref());
                 let stored = String::from_utf8(stored.unwrap().unwrap()).unwrap();
                 assert!(stored.contains(&format!("t{thread} {round} 1")), "{stored}");
                 manager.flush_all().unwrap();

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use klog::ErrorKind;
-use klog::log::{AppendOptions, CursorOptions, Isolation, WriteDurability};
-use klog::manager::{CleanOptions, CreateOptions, Pass, Task};
-use klog::types::{Offset, TopicPartition};
+use klog::{
+    AppendOptions, CleanOptions, CreateOptions, CursorOptions, ErrorKind, Isolation, Offset, Pass,
+    Task, TopicPartition, WriteDurability,
+};
 use parking_lot::Mutex;
 
 use support::engine::{Home, NOW, builder, rec, t0};

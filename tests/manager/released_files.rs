@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use klog::io::Deadline;
+use klog::Deadline;
 use klog::{CleanOptions, CursorOptions, ErrorKind, Log, Manager, Offset, Pass, ReadOptions};
 
 use crate::support::engine::{Home, NOW, append, fill, log, offsets, rec, t0};

@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use klog::ErrorKind;
-use klog::log::{CursorOptions, Log, ReadOptions};
-use klog::manager::{CleanOptions, CreateOptions, Manager, ManagerOptions};
-use klog::types::{Offset, TopicPartition};
+use klog::{
+    CleanOptions, CreateOptions, CursorOptions, ErrorKind, Log, Manager, ManagerOptions, Offset,
+    ReadOptions, TopicPartition,
+};
 
 use support::engine::{Home, NOW, append, fill, offsets, rec, t0};
 

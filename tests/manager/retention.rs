@@ -11,11 +11,11 @@ use crate::support;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use klog::error::ErrorKind;
-use klog::format::names::parse_topic_partition;
-use klog::log::{AppendOptions, CursorOptions, Isolation, Log};
-use klog::manager::{Manager, Pass, Task};
-use klog::types::{LeaderEpoch, Offset, TimestampMs};
+use klog::unstable::format::names::parse_topic_partition;
+use klog::{
+    AppendOptions, CursorOptions, ErrorKind, Isolation, LeaderEpoch, Log, Manager, Offset, Pass,
+    Task, TimestampMs,
+};
 
 use support::command::klog;
 use support::engine::{Home, NOW, append, builder, fill, log, offsets, rec, segments, t0};
@@ -52,11 +52,11 @@ fn hc23_times_in_other_units() {
     for (offset, ts) in (0..).zip([1000, NOW * 1000, 2000, 3000]) {
         let mut bytes = support::engine::batch(
             &[rec(ts, "k", "v")],
-            &klog::format::builder::BatchOptions::default(),
+            &klog::unstable::format::builder::BatchOptions::default(),
         );
-        klog::format::batch::stamp(&mut bytes, Offset(offset), LeaderEpoch(0));
+        klog::unstable::format::batch::stamp(&mut bytes, Offset(offset), LeaderEpoch(0));
         let options = AppendOptions {
-            origin: klog::log::Origin::Replication,
+            origin: klog::Origin::Replication,
             ..AppendOptions::default()
         };
         log.append_batches(&bytes, &options).unwrap();
@@ -463,11 +463,11 @@ fn a_thread_in_the_background_does_what_is_due_until_it_is_dropped() {
     one(&log, 1000);
     fill(&log, 1);
     home.clock.set(TimestampMs(NOW + 60_000));
-    let background = klog::service::Background::start(&manager, Arc::default()).unwrap();
+    let background = klog::Background::start(&manager, Arc::default()).unwrap();
     // The thread ends only after the tick that it began with.
     drop(background);
     assert_eq!(bases(&log), [2]);
-    let background = klog::service::Background::start(&manager, Arc::default()).unwrap();
+    let background = klog::Background::start(&manager, Arc::default()).unwrap();
     assert!(background.last_failure().is_none());
     manager.close().unwrap();
     drop(background);

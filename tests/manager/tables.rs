@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use klog::io::sim::Fault;
+use klog::unstable::io::sim::Fault;
 use klog::{
     Access, AppendOptions, CancelToken, CleanOptions, ErrorKind, Log, Manager, ManagerOptions,
     MissingDir, Offset, Pass, ProducerId, ProducerStamp, Roll, SimFs, Table, TableOptions,

@@ -4,14 +4,11 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::ErrorKind;
-use klog::config::ConfigSet;
-use klog::format::writer_history::WrittenBy;
-use klog::io::SimFs;
-use klog::io::sim::{Fault, OpKind};
-use klog::log::{AppendOptions, Origin};
-use klog::manager::{Manager, ManagerOptions, MissingDir};
-use klog::types::Offset;
+use klog::unstable::format::writer_history::WrittenBy;
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{
+    AppendOptions, ConfigSet, ErrorKind, Manager, ManagerOptions, MissingDir, Offset, Origin, SimFs,
+};
 
 use crate::support::engine::{Home, NOW, append, builder, fill, five, rec, scan, t0, v2};
 use crate::support::random::Random;

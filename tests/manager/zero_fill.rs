@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use klog::inspect::verify::verify;
-use klog::io::RealFs;
-use klog::io::sim::{Fault, OpKind};
-use klog::log::WriteDurability::{self, PageCache, Synced};
-use klog::{AppendOptions, Log, Manager, ManagerOptions, MissingDir, Offset, SimFs};
+use klog::WriteDurability::{self, PageCache, Synced};
+use klog::unstable::inspect::verify::verify;
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{AppendOptions, Log, Manager, ManagerOptions, MissingDir, Offset, RealFs, SimFs};
 
 use crate::support::engine::{Home, NOW, builder, log, offsets, rec, scan, segments, t0};
 

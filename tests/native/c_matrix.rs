@@ -341,7 +341,7 @@ fn every_function_works_on_a_small_stack_in_a_key_destructor_and_at_exit() {
 fn structs_lie_in_c_as_they_lie_in_the_library() {
     let mut lines = String::new();
     let mut expected = String::new();
-    for place in klog::ffi::layout::LAYOUT {
+    for place in klog::unstable::ffi::layout::LAYOUT {
         let (of, field) = (place.of, place.field);
         let measured = match field {
             "" => format!("sizeof({of})"),

@@ -173,9 +173,7 @@ fn root_imports(source: &Source) -> Vec<(usize, String)> {
             let is_unit_test = index >= product_lines;
             // The unit tests at the end of a file are one module deeper.
             let stays_inside = root != "crate::" && is_unit_test;
-            let is_released_path =
-                inside.ends_with("inspect/released.rs") && lines[index].starts_with("pub use ");
-            if stays_inside || is_released_path {
+            if stays_inside {
                 continue;
             }
             for branch in branches(&code[at + root.len()..]) {
@@ -242,7 +240,7 @@ fn a_planted_upward_import_is_found_in_every_form() {
             "use crate::{\n    Offset,\n    Store,\n};",
             "1: io sees store",
         ),
-        ("use super::super::KeyReader;", "1: io sees keys"),
+        ("use super::super::Table;", "1: io sees log_table"),
         ("use crate::*;", "is in no layer"),
     ] {
         let wrong = upward_imports(&planted(code));

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use klog::config::{Effect, KeyDescription, Scope, describe_all};
+use klog::unstable::config::{Effect, KeyDescription, Scope, describe_all};
 
 const INTRODUCTION: &str = "\
 # Configuration reference

@@ -11,9 +11,7 @@ use crate::support;
 
 use std::fs;
 
-use klog::ErrorKind;
-use klog::log::FindingKind;
-use klog::types::Offset;
+use klog::{ErrorKind, FindingKind, Offset};
 
 use support::engine::{Home, fill, offsets, read, t0};
 

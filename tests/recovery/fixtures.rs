@@ -14,10 +14,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::ConfigSet;
-use klog::io::{ManualClock, RealFs};
-use klog::manager::{Manager, ManagerOptions, MissingDir};
-use klog::types::TimestampMs;
+use klog::{ConfigSet, Manager, ManagerOptions, ManualClock, MissingDir, RealFs, TimestampMs};
 
 use support::canonical::{LogLines, Text, difference};
 use support::{command, fixture, tree};
@@ -150,13 +147,13 @@ fn recover_at_time_zero(dir: &Path) {
     let manager = Manager::open(ManagerOptions {
         dirs: vec![dir.to_path_buf()],
         missing_dir: MissingDir::Refuse,
-        access: klog::manager::Access::Own,
+        access: klog::Access::Own,
         config: Arc::new(ConfigSet::broker().resolve().unwrap()),
         fs: Arc::new(RealFs),
         clock: Arc::new(ManualClock::new(TimestampMs(0))),
         recovery_threads: None,
         broker_epoch: -1,
-        high_watermarks: klog::manager::HighWatermarks::FollowEnd,
+        high_watermarks: klog::HighWatermarks::FollowEnd,
         progress: None,
     });
     manager.unwrap().close().unwrap();

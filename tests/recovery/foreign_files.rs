@@ -12,8 +12,7 @@ use crate::support;
 use std::collections::BTreeSet;
 use std::fs;
 
-use klog::log::FindingKind;
-use klog::manager::Manager;
+use klog::{FindingKind, Manager};
 
 use support::engine::{Home, NOW, append, append_in_epoch, fill, five, log, rec, segments, t0};
 use support::tree;

@@ -11,7 +11,7 @@ use crate::support;
 
 use std::fs;
 
-use klog::log::FindingKind;
+use klog::FindingKind;
 use support::engine::{
     Home, NOW, append, append_in_epoch, five, offsets, rec, scan, segments, t0, v2,
 };

@@ -11,11 +11,11 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::ConfigSet;
-use klog::io::{ManualClock, RealFs};
-use klog::log::{AppendOptions, ProducerStamp, TxnMarker};
-use klog::manager::{Manager, ManagerOptions, OpenCounts};
-use klog::types::{LeaderEpoch, ProducerId, TimestampMs};
+use klog::unstable::manager::OpenCounts;
+use klog::{
+    AppendOptions, ConfigSet, LeaderEpoch, Manager, ManagerOptions, ManualClock, ProducerId,
+    ProducerStamp, RealFs, TimestampMs, TxnMarker,
+};
 
 use support::engine::{Home, NOW, builder, rec, scan, t0};
 use support::random::Random;

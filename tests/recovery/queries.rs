@@ -26,12 +26,12 @@ use std::ffi::CString;
 use std::fmt::Write as _;
 
 use calls::*;
-use klog::ffi::constants::*;
-use klog::ffi::cursor::*;
-use klog::ffi::log::*;
-use klog::ffi::offsets::*;
-use klog::ffi::read::*;
-use klog::ffi::types::*;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::cursor::*;
+use klog::unstable::ffi::log::*;
+use klog::unstable::ffi::offsets::*;
+use klog::unstable::ffi::read::*;
+use klog::unstable::ffi::types::*;
 
 use support::command::klog;
 use support::fixture::{self, Fixture};

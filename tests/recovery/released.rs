@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::types::{Offset, TopicPartition};
 use klog::{CleanOptions, ConfigSet, CreateOptions, Manager, ManagerOptions, Pass, TopicKind};
+use klog::{Offset, TopicPartition};
 
 use crate::support::engine::Home;
 use crate::support::{command, fixture};

@@ -11,13 +11,10 @@ use crate::support;
 
 use std::path::Path;
 
-use klog::error::ErrorKind;
-use klog::format::builder::BatchOptions;
-use klog::format::snapshot;
-use klog::format::uuid::Uuid;
-use klog::log::FindingKind;
-use klog::manager::Manager;
-use klog::types::{LeaderEpoch, ProducerId};
+use klog::unstable::format::builder::BatchOptions;
+use klog::unstable::format::snapshot;
+use klog::unstable::format::uuid::Uuid;
+use klog::{ErrorKind, FindingKind, LeaderEpoch, Manager, ProducerId};
 
 use support::engine::{Home, NOW, append, batch, epochs, fill, rec, t0};
 
@@ -131,7 +128,7 @@ fn what_a_crash_left_of_a_replacement_is_removed() {
 /// A batch of producer 1, as an idempotent client sends it.
 fn of_producer(base: i64) -> Vec<u8> {
     let options = BatchOptions {
-        base_offset: klog::types::Offset(base),
+        base_offset: klog::Offset(base),
         leader_epoch: LeaderEpoch(0),
         producer_id: ProducerId(1),
         producer_epoch: 0,

@@ -9,11 +9,8 @@
 
 use crate::support;
 
-use klog::error::ErrorKind;
-use klog::format::builder::BatchOptions;
-use klog::log::{Finding, FindingKind};
-use klog::manager::Manager;
-use klog::types::{LeaderEpoch, Offset};
+use klog::unstable::format::builder::BatchOptions;
+use klog::{ErrorKind, Finding, FindingKind, LeaderEpoch, Manager, Offset};
 
 use support::engine::{
     Home, NOW, append, append_in_epoch, batch, epochs, fill, five, offsets, read, rec, scan,
@@ -159,7 +156,7 @@ fn hc13_a_batch_that_ends_before_it_begins_ends_recovery() {
     let home = five_records();
     let mut backwards = v2(5, &[("a", "b"), ("c", "d")]);
     backwards[23..27].copy_from_slice(&(-3i32).to_be_bytes());
-    klog::format::batch::seal(&mut backwards);
+    klog::unstable::format::batch::seal(&mut backwards);
     home.extend("0.log", &backwards);
     let manager = home.open_unclean(0);
     assert_eq!(home.read("0.log").len(), 360);

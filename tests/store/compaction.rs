@@ -6,12 +6,13 @@ use std::thread;
 use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Table};
-use klog::io::Volume;
-use klog::io::sim::OpKind;
 use klog::store::{
     Delivery, JobFilter, JobState, Message, Nack, Setting, SubscribeOptions, Subscription, Topic,
-    Transaction, admin,
+    Transaction,
 };
+use klog::unstable::admin;
+use klog::unstable::io::Volume;
+use klog::unstable::io::sim::OpKind;
 use klog::{BackupOptions, ErrorKind, Offset, Store};
 
 use crate::setup::*;

@@ -6,9 +6,9 @@ use std::sync::{Barrier, Mutex};
 use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Table};
-use klog::format::writer_history::WrittenBy;
-use klog::io::sim::{Counts, Fault, OpKind};
 use klog::store::{Message, Setting, SimProcess, StoreOptions, Topic, TopicOptions};
+use klog::unstable::format::writer_history::WrittenBy;
+use klog::unstable::io::sim::{Counts, Fault, OpKind};
 use klog::{Offset, SimFs, Store};
 
 use crate::setup::*;
@@ -84,7 +84,7 @@ fn a_short_run_syncs_only_the_topic_that_it_uses() {
 #[test]
 fn a_new_store_takes_few_syncs_for_its_first_send() {
     let sim = Sim::at("/home/data");
-    klog::io::create_dir_all(&sim.fs, Path::new("/home")).unwrap();
+    klog::unstable::io::create_dir_all(&sim.fs, Path::new("/home")).unwrap();
     let first_run = cost_of(&sim.fs, || send_and_close(&sim.start()));
     assert_eq!(first_run.syncs, 14);
     // None was left to the next run.
@@ -105,8 +105,9 @@ fn a_power_cut_during_the_first_run_loses_nothing_that_has_returned() {
     let before_sent = sim.fs.take_moments();
     sim.fs.record_moments();
     process.store().close().unwrap();
-    let identity =
-        |disk: &SimFs| klog::io::read_file(disk, Path::new("/new/store/klog.store")).unwrap();
+    let identity = |disk: &SimFs| {
+        klog::unstable::io::read_file(disk, Path::new("/new/store/klog.store")).unwrap()
+    };
     let stored = identity(&sim.fs);
     assert!(stored.is_some());
     let mut later = sim.fs.take_moments();

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use klog::Offset;
 use klog::TopicKind::{History, Queue};
-use klog::io::sim::{Fault, OpKind};
 use klog::store::{
-    JobFilter, JobState, Message, Nack, Position, Setting, SimProcess, StoreOptions, Topic, admin,
+    JobFilter, JobState, Message, Nack, Position, Setting, SimProcess, StoreOptions, Topic,
 };
+use klog::unstable::admin;
+use klog::unstable::io::sim::{Fault, OpKind};
 
 use crate::limits::fill;
 use crate::setup::*;

@@ -6,7 +6,8 @@ use std::path::Path;
 
 use klog::SimFs;
 use klog::TopicKind::{self, History, Table};
-use klog::store::{KeyRange, Message, Position, SimProcess, Topic, admin};
+use klog::store::{KeyRange, Message, Position, SimProcess, Topic};
+use klog::unstable::admin;
 
 use crate::key_index::{index_files, machine};
 use crate::keys::{all, count};

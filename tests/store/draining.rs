@@ -105,7 +105,7 @@ fn a_job_that_was_sent_for_the_present_time_runs() {
         for kind in [Queue, History, Ring, Table] {
             let topic = store.topic(kind.name(), kind).unwrap();
             for _ in 0..100 {
-                let now = When::At(TimestampMs(klog::io::SystemClock.now().0 + 1));
+                let now = When::At(TimestampMs(klog::SystemClock.now().0 + 1));
                 topic
                     .send_later(Message::new("k", "v"), now, None, &soon())
                     .unwrap();

@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use klog::TopicKind::Queue;
-use klog::config::ConfigSet;
-use klog::io::sim::{Fault, OpKind};
-use klog::log::WriteDurability;
-use klog::manager::{Manager, ManagerOptions};
 use klog::store::{Message, Nack, SimProcess};
-use klog::{CancelToken, ErrorKind, Offset, Patience, Store, TopicPartition};
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{
+    CancelToken, ConfigSet, ErrorKind, Manager, ManagerOptions, Offset, Patience, Store,
+    TopicPartition, WriteDurability,
+};
 
 use crate::setup::*;
 use crate::support::random::Random;

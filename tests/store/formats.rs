@@ -4,8 +4,8 @@ use std::io::Read;
 use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Ring, Table};
-use klog::io::{OpenMode, create_dir_all};
 use klog::store::{JobFilter, JobState, Message, Nack, Setting};
+use klog::unstable::io::{OpenMode, create_dir_all};
 use klog::unstable::{Evidence, LostSegment, lost_segments};
 use klog::{ErrorKind, FileSystem, Offset, Patience, SimFs, TimestampMs};
 

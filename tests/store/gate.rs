@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::mpsc;
 use std::sync::{Arc, Condvar, Mutex};
 
-use klog::io::{FileOperation, FileWatch};
+use klog::unstable::io::{FileOperation, FileWatch};
 
 use crate::setup::SimClock;
 use crate::support::asleep::{sleeps, thread_id};

@@ -126,7 +126,9 @@ fn short_runs_fill_the_offset_index_even_if_earlier_ones_have_not() {
         assert!(read < 64_000, "{read} after {runs} runs");
     }
     let index = Path::new(&sim.dir).join(format!("q-0/{:020}.index", 0));
-    sim.fs.open(&index, klog::io::OpenMode::Truncate).unwrap();
+    sim.fs
+        .open(&index, klog::unstable::io::OpenMode::Truncate)
+        .unwrap();
     // A load checks the index from its last entry but one.
     (0..3).for_each(|_| run());
     let read = bytes_read(&sim.fs, run);
@@ -285,7 +287,7 @@ fn an_incremental_backup_reads_each_side_once() {
         let index = format!("/copy/h-0/{:020}.index", 0);
         let index = sim
             .fs
-            .open(Path::new(&index), klog::io::OpenMode::ReadWrite)
+            .open(Path::new(&index), klog::unstable::io::OpenMode::ReadWrite)
             .unwrap();
         index.write_at(&[1, 1], 86).unwrap();
         index.sync().unwrap();

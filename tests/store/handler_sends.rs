@@ -3,9 +3,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use klog::TopicKind::{History, Queue};
-use klog::service::CancelToken;
 use klog::store::{Delivery, Message, Setting, Store, Subscription, Topic};
-use klog::{ErrorKind, Patience};
+use klog::{CancelToken, ErrorKind, Patience};
 
 use crate::setup::*;
 

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use klog::TopicKind::{Queue, Table};
-use klog::service::CancelToken;
 use klog::store::{Message, Store, Token, When};
-use klog::{ErrorKind, Patience};
+use klog::{CancelToken, ErrorKind, Patience};
 
 use crate::setup::*;
 

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use klog::TopicKind::{History, Queue, Table};
-use klog::io::sim::{Fault, OpKind};
 use klog::store::{Message, SimMishap, StoreOptions, SubscribeOptions};
+use klog::unstable::io::sim::{Fault, OpKind};
 use klog::{CancelToken, ErrorKind, Patience, Store};
 
 use crate::setup::*;

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use klog::TopicKind::Queue;
-use klog::io::sim::{Fault, OpKind};
-use klog::store::{JobFilter, JobState, Message, Nack, Setting, StoreOptions, Topic, admin};
+use klog::store::{JobFilter, JobState, Message, Nack, Setting, StoreOptions, Topic};
+use klog::unstable::admin;
+use klog::unstable::io::sim::{Fault, OpKind};
 use klog::{Access, ErrorKind, Offset, Store, TopicPartition};
 
 use crate::setup::*;

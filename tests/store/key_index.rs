@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use klog::TopicKind::{History, Ring, Table};
-use klog::io::sim::{Fault, OpKind};
-use klog::io::{OpenMode, create_dir_all};
 use klog::store::{KeyRange, Message, Setting, SimProcess, StoreOptions, Topic};
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::unstable::io::{OpenMode, create_dir_all};
 use klog::{
     Access, AppendOptions, BackupOptions, BatchBuilder, CleanOptions, ErrorKind, FileSystem, Log,
     Manager, Offset, Pass, ProducerId, ProducerStamp, Roll, SimFs, TopicPartition, TxnMarker,

@@ -7,14 +7,16 @@ use std::ptr::{null, null_mut};
 use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Table};
-use klog::ffi::constants::*;
-use klog::ffi::store::{keys::*, lifecycle::*};
-use klog::ffi::types::{klog_call, klog_cancel, klog_status, klog_store, klog_store_options};
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::io::sim::{Fault, OpKind};
-use klog::service::CancelToken;
-use klog::store::{Delivery, Message, Setting, SimProcess, StoreOptions, Topic, When, admin};
-use klog::{ErrorKind, Offset, Patience, Store};
+use klog::store::{Delivery, Message, Setting, SimProcess, StoreOptions, Topic, When};
+use klog::unstable::admin;
+use klog::unstable::ffi::constants::*;
+use klog::unstable::ffi::store::{keys::*, lifecycle::*};
+use klog::unstable::ffi::types::{
+    klog_call, klog_cancel, klog_status, klog_store, klog_store_options,
+};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{CancelToken, ErrorKind, Offset, Patience, Store};
 
 use crate::setup::*;
 use crate::support::random::Random;

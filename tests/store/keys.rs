@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use klog::TopicKind::{History, Queue, Table};
-use klog::store::{Delivery, KeyRange, Message, Position, Setting, Topic, admin};
+use klog::store::{Delivery, KeyRange, Message, Position, Setting, Topic};
+use klog::unstable::admin;
 use klog::{BatchBuilder, ErrorKind, Offset, Store, TimestampMs};
 
 use crate::setup::*;
@@ -257,7 +258,7 @@ fn a_key_outside_its_partition_is_found() {
             .push(TimestampMs(time), Some(b"k"), value, [].into_iter())
             .unwrap();
         let batch = builder
-            .finish(&klog::format::builder::BatchOptions::default())
+            .finish(&klog::unstable::format::builder::BatchOptions::default())
             .unwrap();
         admin::append(&history, partition, batch.to_vec(), false).unwrap();
     };

@@ -1,7 +1,8 @@
 //! The last error of a job is stored, within a bound, and dead jobs are listed before they have a letter.
 
 use klog::TopicKind::Queue;
-use klog::store::{Delivery, Message, Nack, Topic, admin};
+use klog::store::{Delivery, Message, Nack, Topic};
+use klog::unstable::admin;
 use klog::{Access, CursorOptions, ErrorKind, Offset, Store};
 
 use crate::setup::*;

@@ -1,7 +1,8 @@
 //! Each kind of topic at the store's limit, at its own, and on a full disk.
 
 use klog::TopicKind::{self, History, Queue, Ring, Table};
-use klog::store::{Message, Setting, StoreOptions, Topic, admin};
+use klog::store::{Message, Setting, StoreOptions, Topic};
+use klog::unstable::admin;
 use klog::{ErrorKind, Store};
 
 use crate::setup::*;
@@ -351,7 +352,7 @@ fn the_limit_changes_while_the_store_is_in_use() {
 fn a_queue_that_has_filled_the_disk_can_be_drained() {
     for bytes in [900_000, 4_000_000] {
         let sim = Sim::new();
-        sim.fs.set_volume(klog::io::Volume {
+        sim.fs.set_volume(klog::unstable::io::Volume {
             bytes,
             block_bytes: 4096,
         });

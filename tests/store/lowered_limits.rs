@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use klog::TopicKind::{History, Queue, Ring, Table};
-use klog::store::{Message, Setting, Store, StoreOptions, Topic, admin};
+use klog::store::{Message, Setting, Store, StoreOptions, Topic};
+use klog::unstable::admin;
 use klog::{FileSystem, Patience};
 
 use crate::setup::*;

@@ -4,9 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use klog::TopicKind::Queue;
-use klog::io::{FileSystem, OpenMode, Volume};
-use klog::store::{Message, Nack, Position, Retries, SubscribeOptions, admin};
-use klog::{ErrorKind, Offset};
+use klog::store::{Message, Nack, Position, Retries, SubscribeOptions};
+use klog::unstable::admin;
+use klog::unstable::io::{OpenMode, Volume};
+use klog::{ErrorKind, FileSystem, Offset};
 
 use crate::setup::*;
 

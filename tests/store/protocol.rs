@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU8, Ordering::SeqCst};
 use std::time::Duration;
 
 use klog::TopicKind::Table;
-use klog::format::varint::write_varlong;
+use klog::unstable::format::varint::write_varlong;
 use klog::{ErrorKind, Store};
 
 use crate::setup::*;

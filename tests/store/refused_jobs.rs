@@ -1,7 +1,8 @@
 //! A job that cannot store its output backs off, says so, and continues once there is space.
 
 use klog::TopicKind::{self, History, Queue, Ring, Table};
-use klog::store::{Message, Nack, Retries, Setting, SimProcess, Subscription, Topic, admin};
+use klog::store::{Message, Nack, Retries, Setting, SimProcess, Subscription, Topic};
+use klog::unstable::admin;
 use klog::{Patience, Store};
 
 use crate::setup::*;

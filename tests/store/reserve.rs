@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use klog::ErrorKind;
 use klog::TopicKind::{History, Queue, Table};
-use klog::io::Volume;
-use klog::io::sim::OpKind;
 use klog::store::{
     Delivery, JobFilter, JobState, Message, Nack, Setting, SimProcess, StoreOptions, Topic, When,
 };
+use klog::unstable::io::Volume;
+use klog::unstable::io::sim::OpKind;
 
 use crate::limits::{fill, numbered};
 use crate::setup::*;

@@ -2,8 +2,9 @@
 
 use klog::TopicKind::{self, History, Table};
 use klog::store::{
-    Delivery, KeyRange, Message, Position, Setting, SimProcess, StoreOptions, Topic, admin,
+    Delivery, KeyRange, Message, Position, Setting, SimProcess, StoreOptions, Topic,
 };
+use klog::unstable::admin;
 use klog::{Access, CleanOptions, ErrorKind, Offset, Roll, SimFs};
 
 use crate::key_index::{index_files, machine};

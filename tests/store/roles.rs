@@ -6,9 +6,9 @@ use std::process::Command;
 use std::{fs, io};
 
 use klog::TopicKind::Queue;
-use klog::io::{FileSystem, OpenMode, RealFs};
 use klog::store::{Setting, Start, StoreOptions};
-use klog::{BackupOptions, ErrorKind, Offset, Store};
+use klog::unstable::io::OpenMode;
+use klog::{BackupOptions, ErrorKind, FileSystem, Offset, RealFs, Store};
 
 use crate::setup::*;
 use crate::support::child::{Worker, work_dir};

@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use klog::io::WatchedFs;
 use klog::store::{
     Delivery, GroupStatus, Retries, Setting, SimMachine, SimProcess, StoreOptions,
     SubscribeOptions, Subscription, Topic, TopicOptions, TopicStatus,
 };
+use klog::unstable::io::WatchedFs;
 use klog::{
     Clock, ConfigSet, ErrorKind, Manager, ManagerOptions, ManualClock, MissingDir, Patience, SimFs,
     Store, TimestampMs, TopicKind,
@@ -311,7 +311,7 @@ impl Sim {
         // A copy, in which no injected fault is pending.
         let (fs, dir) = (self.fs.after_kill(), Path::new(&self.dir));
         for entry in fs.list(dir).unwrap() {
-            if entry.kind == klog::io::EntryKind::Dir {
+            if entry.kind == klog::unstable::io::EntryKind::Dir {
                 let lost = lost_segments(&fs, &dir.join(&entry.name), Evidence::Manifest);
                 assert_eq!(lost.unwrap(), [], "{entry:?}");
             }

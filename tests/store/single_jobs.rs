@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use klog::TopicKind::Queue;
-use klog::store::{
-    Delivery, JobFilter, JobInfo, JobState, Message, Nack, Subscription, Topic, admin,
-};
+use klog::store::{Delivery, JobFilter, JobInfo, JobState, Message, Nack, Subscription, Topic};
+use klog::unstable::admin;
 use klog::{ErrorKind, Offset, Store};
 
 use crate::setup::*;

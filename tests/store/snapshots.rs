@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 
-use klog::io::{FileOperation, FileWatch, WatchedFs};
-use klog::store::admin::Snapshot;
 use klog::store::{Subscription, Transaction};
+use klog::unstable::admin::Snapshot;
+use klog::unstable::io::{FileOperation, FileWatch, WatchedFs};
 use klog::{Access, ConfigSet, Manager, ManagerOptions, Store, TopicKind, TopicPartition};
 
 use crate::setup::*;

@@ -4,9 +4,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Table};
-use klog::service::CancelToken;
 use klog::store::{Message, Nack, Setting, Store, Subscription, Topic, When};
-use klog::{ErrorKind, Patience};
+use klog::{CancelToken, ErrorKind, Patience};
 
 use crate::setup::*;
 

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Ring, Table};
 use klog::store::{
-    Message, Nack, Setting, Start, StoreOptions, SubscribeOptions, Subscription, Topic, admin,
+    Message, Nack, Setting, Start, StoreOptions, SubscribeOptions, Subscription, Topic,
 };
+use klog::unstable::admin;
 use klog::{CancelToken, ErrorKind, Offset, Patience, Store, TimestampMs};
 
 use crate::setup::*;
@@ -357,7 +358,7 @@ fn the_correction_of_a_commit_leaves_the_group_to_its_member() {
     klog::FileSystem::open(
         &sim.fs,
         "/data/q-0/00000000000000000000.log".as_ref(),
-        klog::io::OpenMode::Truncate,
+        klog::unstable::io::OpenMode::Truncate,
     )
     .unwrap();
     let (owner, client) = (sim.start(), sim.start());

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use klog::TopicKind::{History, Queue, Table};
-use klog::format::builder::BatchOptions;
-use klog::io::sim::{Fault, OpKind};
-use klog::store::{Message, Nack, Position, SimMishap, SimProcess, admin};
+use klog::store::{Message, Nack, Position, SimMishap, SimProcess};
+use klog::unstable::admin;
+use klog::unstable::format::builder::BatchOptions;
+use klog::unstable::io::sim::{Fault, OpKind};
 use klog::{Access, BatchBuilder, CleanOptions, ErrorKind, Offset, Roll, Store, TopicPartition};
 
 use crate::setup::*;
@@ -209,7 +210,7 @@ fn without_proof_the_outcome_is_unknown() {
     let remove_session_files = |sim: &Sim| {
         for (path, _) in sim.fs.files_below(sim.dir.as_ref()) {
             if path.to_string_lossy().contains("klog.session.") {
-                klog::io::FileSystem::remove_file(&sim.fs, &path).unwrap();
+                klog::FileSystem::remove_file(&sim.fs, &path).unwrap();
             }
         }
         // Another process is the owner, so that the client need not wait for a restore to go on.

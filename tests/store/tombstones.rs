@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use klog::ErrorKind;
 use klog::TopicKind::Table;
-use klog::store::{Message, Position, SimProcess, Subscription, Topic, admin};
+use klog::store::{Message, Position, SimProcess, Subscription, Topic};
+use klog::unstable::admin;
 
 use crate::setup::*;
 use crate::support::random::Random;

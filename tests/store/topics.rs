@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use klog::TopicKind::{History, Queue, Ring, Table};
-use klog::io::OpenMode;
-use klog::store::{Message, Setting, StoreOptions, TopicOptions, admin};
+use klog::store::{Message, Setting, StoreOptions, TopicOptions};
+use klog::unstable::admin;
+use klog::unstable::io::OpenMode;
 use klog::{
     Access, ConfigSet, CreateOptions, ErrorKind, FileSystem, Offset, Pass, Store, TopicPartition,
     WriteDurability,

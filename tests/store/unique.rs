@@ -8,8 +8,9 @@ use std::time::Duration;
 use klog::TopicKind::{History, Queue, Ring, Table};
 use klog::store::{
     Delivery, JobFilter, Message, Nack, Setting, SimProcess, StoreOptions, SubscribeOptions,
-    Subscription, Topic, When, admin,
+    Subscription, Topic, When,
 };
+use klog::unstable::admin;
 use klog::{ErrorKind, Offset, Store};
 
 use crate::key_index::index_files;
@@ -273,7 +274,11 @@ fn a_handle_learns_that_the_job_which_absorbed_its_deferred_send_is_lost() {
     let [first, second] = [(); 2].map(|()| sim.start_with(deferring()));
     assert!(unique(&queue_with(first.store(), &["w"]), "a"));
     assert!(!unique(&second.store().named("q"), "a"));
-    let fault = klog::io::sim::Fault::once(klog::io::sim::OpKind::Sync, ".log", libc::EIO);
+    let fault = klog::unstable::io::sim::Fault::once(
+        klog::unstable::io::sim::OpKind::Sync,
+        ".log",
+        libc::EIO,
+    );
     sim.fs.inject(fault);
     owner.tick();
     assert_eq!(read(&second.store().named("q")), []);

@@ -4,18 +4,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::config::{ConfigSet, Resolved};
-use klog::error::Error;
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::names::parse_topic_partition;
-use klog::format::record::Header;
-use klog::inspect::{DumpOptions, dump};
-use klog::io::{FileSystem, ManualClock, RealFs};
-use klog::log::{
-    AppendOptions, AppendResult, Cursor, CursorOptions, FirstBatch, Log, ReadOptions, ReadResult,
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::names::parse_topic_partition;
+use klog::unstable::format::record::Header;
+use klog::unstable::inspect::{DumpOptions, dump};
+use klog::{
+    Access, AppendOptions, AppendResult, ConfigSet, CreateOptions, Cursor, CursorOptions, Error,
+    FileSystem, FirstBatch, LeaderEpoch, Log, Manager, ManagerOptions, ManualClock, MissingDir,
+    Offset, ReadOptions, ReadResult, RealFs, Resolved, TimestampMs,
 };
-use klog::manager::{Access, CreateOptions, Manager, ManagerOptions, MissingDir};
-use klog::types::{LeaderEpoch, Offset, TimestampMs};
 use tempfile::TempDir;
 
 use super::canonical::{LogLines, Text};
@@ -131,10 +128,10 @@ impl Home {
             access: Access::Own,
             config: self.config(),
             fs: Arc::new(RealFs),
-            clock: Arc::clone(&self.clock) as Arc<dyn klog::io::Clock>,
+            clock: Arc::clone(&self.clock) as Arc<dyn klog::Clock>,
             recovery_threads: Some(1),
             broker_epoch: -1,
-            high_watermarks: klog::manager::HighWatermarks::FollowEnd,
+            high_watermarks: klog::HighWatermarks::FollowEnd,
             progress: None,
         }
     }
@@ -445,8 +442,8 @@ pub fn epochs(log: &Log) -> Vec<(i32, i64)> {
 }
 
 /// The load report without the findings about configuration, such as the list of unmanaged logs.
-pub fn repairs(manager: &Manager) -> Vec<klog::log::Finding> {
+pub fn repairs(manager: &Manager) -> Vec<klog::Finding> {
     let mut findings = manager.report().to_vec();
-    findings.retain(|finding| finding.kind != klog::log::FindingKind::Config);
+    findings.retain(|finding| finding.kind != klog::FindingKind::Config);
     findings
 }

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use klog::error::{Error, ErrorKind};
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::control;
-use klog::log::{AppendOptions, AppendResult, LeaderEpochRule, Log, Origin};
-use klog::types::{LeaderEpoch, ProducerId, TimestampMs};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::control;
+use klog::{
+    AppendOptions, AppendResult, Error, ErrorKind, LeaderEpoch, LeaderEpochRule, Log, Origin,
+    ProducerId, TimestampMs,
+};
 
 use super::engine::{NOW, Rec, batch, rec};
 
@@ -110,7 +111,11 @@ impl Step<'_> {
             ..AppendOptions::default()
         };
         if matches!(self.origin, Origin::Replication | Origin::RaftLeader) {
-            klog::format::batch::stamp(&mut bytes, log.end_offset(), LeaderEpoch(self.epoch));
+            klog::unstable::format::batch::stamp(
+                &mut bytes,
+                log.end_offset(),
+                LeaderEpoch(self.epoch),
+            );
         }
         log.append_batches(&bytes, &options)
     }

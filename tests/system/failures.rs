@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use klog::io::sim::{Fault, OpKind};
-use klog::io::{FileSystem, OpenMode, PooledFs, SimFs};
-use klog::manager::{Pass, Task};
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::unstable::io::{OpenMode, PooledFs};
+use klog::{FileSystem, Pass, SimFs, Task};
 
 use crate::machine::{HOUR, count_files, fill_segments, home, open, put};
 use crate::support::engine::{log, offsets, t0};

@@ -3,13 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::format::builder::BatchBuilder;
-use klog::io::{Deadline, FileSystem, SimFs};
-use klog::manager::{CleanOptions, Roll};
-use klog::service::{Waiter, wait_for_space};
+use klog::unstable::format::builder::BatchBuilder;
+use klog::unstable::service::wait_for_space;
 use klog::{
-    AppendOptions, CreateOptions, ErrorKind, Log, Manager, ManagerOptions, MissingDir, Offset,
-    Patience, ProducerId, ProducerStamp, Result, TopicPartition, WriteBatch,
+    AppendOptions, CleanOptions, CreateOptions, Deadline, ErrorKind, FileSystem, Log, Manager,
+    ManagerOptions, MissingDir, Offset, Patience, ProducerId, ProducerStamp, Result, Roll, SimFs,
+    TopicPartition, Waiter, WriteBatch,
 };
 
 use crate::limits::{commit, disk, du, unlimited};
@@ -531,7 +530,7 @@ fn what_fitted_under_a_limit_still_fits() {
                 .set_broker("klog.dir.max.bytes", 10_000_000),
             &{
                 let disk = SimFs::new();
-                disk.set_volume(klog::io::Volume {
+                disk.set_volume(klog::unstable::io::Volume {
                     bytes: 1 << 30,
                     block_bytes: 4096,
                 });

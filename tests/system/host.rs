@@ -3,10 +3,8 @@
 use std::path::Path;
 use std::sync::{Arc, Barrier};
 
-use klog::io::{
-    FileOperation, FileSystem, FileWatch, OpenMode, PooledFs, RealFs, SimFs, WatchedFs,
-};
-use klog::service::{EventOptions, EventStream};
+use klog::unstable::io::{FileOperation, FileWatch, OpenMode, PooledFs, WatchedFs};
+use klog::{EventOptions, EventStream, FileSystem, RealFs, SimFs};
 
 use crate::machine::{fill_segments, home, open, put};
 use crate::support::engine::{log, t0};

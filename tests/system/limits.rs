@@ -4,12 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::io::{SimFs, Volume};
-use klog::service::wait_for_space;
+use klog::unstable::io::Volume;
+use klog::unstable::service::wait_for_space;
 use klog::{
     AppendOptions, Appender, AppenderOptions, CancelToken, ConfigSet, CreateOptions, ErrorKind,
     EventOptions, EventStream, FileSystem, Log, Manager, ManagerOptions, Offset, Pass, Patience,
-    ProducerId, ProducerStamp, TopicPartition, TxnMarker, WriteDurability,
+    ProducerId, ProducerStamp, SimFs, TopicPartition, TxnMarker, WriteDurability,
 };
 
 use crate::machine::{HOUR, open};
@@ -337,7 +337,7 @@ fn a_log_moves_off_a_full_disk() {
     let manager = Manager::open(ManagerOptions {
         fs: Arc::new(disk.clone()),
         dirs: vec!["/d".into(), "/e".into()],
-        missing_dir: klog::manager::MissingDir::Create,
+        missing_dir: klog::MissingDir::Create,
         ..unlimited().options()
     })
     .unwrap();
@@ -375,8 +375,8 @@ fn keys_are_deleted_and_compacted_with_the_reserve_of_a_full_disk() {
     fill_disk(&disk);
     assert!(append(50, Some(&[0; 10_000])).is_err());
     (1..50).for_each(|key| append(key, None).unwrap());
-    let options = klog::manager::CleanOptions {
-        roll: klog::manager::Roll::First,
+    let options = klog::CleanOptions {
+        roll: klog::Roll::First,
         ..Default::default()
     };
     manager.clean(&t, &options).unwrap();

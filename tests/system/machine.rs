@@ -3,9 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::io::SimFs;
-use klog::log::Log;
-use klog::manager::{Manager, ManagerOptions, MissingDir};
+use klog::{Log, Manager, ManagerOptions, MissingDir, SimFs};
 
 use crate::support::engine::{Home, NOW, append, rec};
 

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::service::Background;
+use klog::Background;
 use klog::{CursorOptions, Log, Manager, ManagerOptions, Offset, OffsetReset, WriteDurability};
 
 use crate::outbox::du;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread::sleep;
 use std::time::Duration;
 
-use klog::service::wait_for_space;
+use klog::unstable::service::wait_for_space;
 use klog::{
     AppendOptions, CursorOptions, ErrorKind, Log, Manager, ManagerOptions, OffsetReset, Patience,
     WriteDurability,
@@ -52,7 +52,7 @@ fn write(log: &Log) {
 }
 
 fn log_time() -> i64 {
-    klog::Clock::now(&klog::io::SystemClock).0
+    klog::Clock::now(&klog::SystemClock).0
 }
 
 /// Consumes until the process is killed, or to the end if it `drains`. No commit may fail.

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use klog::io::SimFs;
-use klog::io::sim::{Fault, OpKind};
-use klog::manager::CleanOptions;
-use klog::{AppendOptions, Log, Manager, Offset, ProducerId, ProducerStamp, TxnMarker};
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{
+    AppendOptions, CleanOptions, Log, Manager, Offset, ProducerId, ProducerStamp, SimFs, TxnMarker,
+};
 
 use crate::machine::{count_files, home, open, put};
 use crate::support::engine::{NOW, builder, offsets, rec, t0};

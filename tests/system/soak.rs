@@ -10,12 +10,10 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
-use klog::ErrorKind;
-use klog::io::{Clock, SystemClock};
-use klog::log::{AppendOptions, CursorOptions, Log};
-use klog::manager::{Manager, ManagerOptions, MissingDir};
-use klog::service::Background;
-use klog::types::{Offset, TimestampMs};
+use klog::{
+    AppendOptions, Background, Clock, CursorOptions, ErrorKind, Log, Manager, ManagerOptions,
+    MissingDir, Offset, SystemClock, TimestampMs,
+};
 
 use crate::machine::HOUR;
 use crate::support::child::{self, Worker};

@@ -3,12 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::ErrorKind;
-use klog::format::{checkpoint, epoch_checkpoint};
-use klog::io::{FileSystem, OpenMode, SimFs, read_file, replace_file};
-use klog::log::AppendOptions;
-use klog::manager::{Manager, ManagerOptions, Pass, Task};
-use klog::types::Offset;
+use klog::unstable::format::{checkpoint, epoch_checkpoint};
+use klog::unstable::io::{OpenMode, read_file, replace_file};
+use klog::{
+    AppendOptions, ErrorKind, FileSystem, Manager, ManagerOptions, Offset, Pass, SimFs, Task,
+};
 
 use crate::machine::{HOUR, count_files, fill_segments, home, open, put};
 use crate::support::engine::{Home, NOW, append, builder, epochs, offsets, rec, t0};

@@ -1,7 +1,6 @@
 //! Tombstones at a size limit: a full table can be emptied, and tombstones that free nothing cannot enlarge its directory.
 
-use klog::ErrorKind;
-use klog::io::SimFs;
+use klog::{ErrorKind, SimFs};
 
 use crate::guarantees::{LIMIT, TABLE, fill, limited, partitions, put};
 use crate::limits::{disk, du, unlimited};

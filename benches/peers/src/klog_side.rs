@@ -3,11 +3,8 @@
 use std::hint::black_box;
 use std::sync::Arc;
 
-use klog::config::ConfigSet;
-use klog::format::builder::BatchBuilder;
-use klog::log::{AppendOptions, CursorOptions, Log, WriteDurability};
-use klog::manager::{CreateOptions, Manager, ManagerOptions};
-use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::{AppendOptions, ConfigSet, CreateOptions, CursorOptions, Log, Manager, ManagerOptions, Offset, TimestampMs, TopicPartition, WriteDurability};
+use klog::unstable::format::builder::BatchBuilder;
 
 use super::peer::{EACH, Job, Peer, Result, Work, at_random, in_threads, timed};
 

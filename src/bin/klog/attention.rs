@@ -3,13 +3,14 @@
 use std::cell::LazyCell;
 use std::path::Path;
 
-use klog::io::{RealFs, free_bytes};
-use klog::store::{JobFilter, Status, SubscribeOptions, TopicStatus, admin};
+use klog::store::{JobFilter, Status, SubscribeOptions, TopicStatus};
+use klog::unstable::admin;
+use klog::unstable::io::free_bytes;
 use klog::unstable::{
     Evidence, describe_incomplete, describe_losses, free_inodes, is_dead_letter_queue,
     is_near_own_limit, is_nearly_full, lost_segments, status_of_owner,
 };
-use klog::{Patience, Result, Store, TopicKind};
+use klog::{Patience, RealFs, Result, Store, TopicKind};
 
 use crate::output::terminal::{shell_word, topic_with};
 use crate::output::units;

@@ -4,12 +4,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::config::Resolved;
-use klog::error::{Error, Result};
-use klog::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
-use klog::io::{Ceiling, FileSystem, RealFs, UnmappedFs};
-use klog::manager::ManagerOptions;
-use klog::types::TopicPartition;
+use klog::unstable::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
+use klog::unstable::io::{Ceiling, UnmappedFs};
+use klog::{Error, FileSystem, ManagerOptions, RealFs, Resolved, Result, TopicPartition};
 use parking_lot::Mutex;
 
 const MIB: u64 = 1 << 20;

@@ -5,14 +5,13 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use klog::config::{BrokerConfig, ConfigSet, Purpose, Resolved};
-use klog::error::{Error, ErrorKind, Result};
-use klog::format::names::{
+use klog::unstable::config::{BrokerConfig, Purpose};
+use klog::unstable::format::names::{
     CLUSTER_METADATA_TOPIC, DirKind, check_topic, classify_dir, parse_topic_partition,
 };
-use klog::inspect::Selection;
-use klog::io::{FileSystem, RealFs, read_file, read_stream};
-use klog::types::TopicPartition;
+use klog::unstable::inspect::Selection;
+use klog::unstable::io::{read_file, read_stream};
+use klog::{ConfigSet, Error, ErrorKind, FileSystem, RealFs, Resolved, Result, TopicPartition};
 use parking_lot::Mutex;
 
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -93,7 +92,7 @@ pub(crate) fn partitions(dirs: &[PathBuf]) -> Result<BTreeSet<TopicPartition>> {
     let mut found = BTreeSet::new();
     for dir in dirs {
         // Its error for a missing directory is that of the other commands.
-        let fs = klog::inspect::narrowed(&(std::sync::Arc::new(RealFs) as _), dir, &[])?;
+        let fs = klog::unstable::inspect::narrowed(&(std::sync::Arc::new(RealFs) as _), dir, &[])?;
         for entry in fs.list(dir)? {
             if let DirKind::Log(partition) = classify_dir(&entry.name) {
                 found.insert(partition);

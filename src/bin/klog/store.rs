@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use klog::io::{FileLock, FileSystem, Holder, RealFs};
-use klog::log::escape;
-use klog::store::admin::{self, Found};
 use klog::store::{GroupStatus, JobFilter, JobInfo, Status, StoreOptions, Topic, TopicStatus};
+use klog::unstable::admin::{self, Found};
+use klog::unstable::io::{FileLock, Holder};
+use klog::unstable::log::escape;
 use klog::unstable::{is_dead_letter_queue, metrics_of_owner, status_of_owner};
-use klog::{Error, ErrorKind, Log, Patience, Result, Store, TopicKind};
+use klog::{Error, ErrorKind, FileSystem, Log, Patience, RealFs, Result, Store, TopicKind};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use klog::types::TopicPartition;
+use klog::TopicPartition;
 
 use crate::output::Exit;
 use crate::{memory, select};
@@ -52,7 +52,7 @@ pub(crate) fn run(verb: &dyn Verb) -> Exit {
         memory::allow_groups(&dirs);
     }
     dirs.iter()
-        .try_for_each(|dir| klog::inspect::check_level(&klog::RealFs, dir))?;
+        .try_for_each(|dir| klog::unstable::inspect::check_level(&klog::RealFs, dir))?;
     let exit = verb.run();
     crate::store::unlock();
     exit

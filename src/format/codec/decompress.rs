@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 /// from [`Decompressor::begin`] to the end of the stream.
 ///
 /// ```
-/// use klog::format::codec::{Codec, Compressor, Decompressor, Lz4Header};
+/// use klog::unstable::format::codec::{Codec, Compressor, Decompressor, Lz4Header};
 ///
 /// let mut compressed = Vec::new();
 /// Compressor::new().compress(Codec::Zstd, None, Lz4Header::Checked, b"records", &mut compressed)?;

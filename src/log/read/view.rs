@@ -28,11 +28,8 @@ pub(in crate::log) enum HeaderCheck {
 ///
 /// ```
 /// # use std::sync::Arc;
-/// # use klog::config::ConfigSet;
-/// # use klog::format::builder::BatchBuilder;
-/// # use klog::log::{AppendOptions, ReadOptions};
-/// # use klog::manager::{CreateOptions, Manager, ManagerOptions};
-/// # use klog::types::{Offset, TimestampMs, TopicPartition};
+/// # use klog::{AppendOptions, BatchBuilder, ConfigSet, CreateOptions, Manager, ManagerOptions, Offset, ReadOptions};
+/// # use klog::{TimestampMs, TopicPartition};
 /// # fn main() -> klog::Result<()> {
 /// # let temporary = tempfile::tempdir().expect("a temporary directory");
 /// # let config = Arc::new(ConfigSet::broker().resolve()?);

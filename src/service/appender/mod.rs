@@ -88,10 +88,8 @@ pub enum Leftover {
 /// afterwards what is left answers CLOSED.
 ///
 /// ```
-/// use klog::config::ConfigSet;
-/// use klog::manager::{CreateOptions, Manager, ManagerOptions};
-/// use klog::service::{Appender, AppenderOptions, Leftover, Patience};
-/// use klog::types::{Offset, TimestampMs, TopicPartition};
+/// use klog::{Appender, AppenderOptions, ConfigSet, CreateOptions, Leftover, Manager, ManagerOptions, Offset};
+/// use klog::{Patience, TimestampMs, TopicPartition};
 ///
 /// # fn main() -> klog::Result<()> {
 /// # let temporary = tempfile::tempdir().expect("a temporary directory");

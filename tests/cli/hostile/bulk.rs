@@ -1,6 +1,6 @@
 //! Much of what is ordinary: segments, index entries, transactions, keys, other logs. Commands answer, below their ceiling.
 
-use klog::format::builder::BatchOptions;
+use klog::unstable::format::builder::BatchOptions;
 use support::command::klog;
 use support::engine::{NOW, log, rec};
 use support::producing::step;

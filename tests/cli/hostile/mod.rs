@@ -26,11 +26,11 @@ use std::sync::OnceLock;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use klog::format::batch;
-use klog::format::crc::crc32c;
-use klog::format::legacy::{OldMessage, write_message};
-use klog::format::txn_index::AbortedTxn;
-use klog::types::{Offset, ProducerId, TimestampMs};
+use klog::unstable::format::batch;
+use klog::unstable::format::crc::crc32c;
+use klog::unstable::format::legacy::{OldMessage, write_message};
+use klog::unstable::format::txn_index::AbortedTxn;
+use klog::{Offset, ProducerId, TimestampMs};
 use tempfile::TempDir;
 
 use support::command::binary;

@@ -166,7 +166,7 @@ fn hostile_files_take_little_memory_and_leave_a_page() {
         // The first and the largest timestamp of the batch.
         batch[27..35].copy_from_slice(&time.to_be_bytes());
         batch[35..43].copy_from_slice(&time.to_be_bytes());
-        klog::format::batch::seal(&mut batch);
+        klog::unstable::format::batch::seal(&mut batch);
         fs::write(dir.join("00000000000000000000.log"), batch).unwrap();
     }
     let output = klog_in_64_mib([

@@ -4,11 +4,10 @@ use super::crash::change::{Change, Who};
 use super::crash::model::After;
 use super::crash::{self, Random, Record, T};
 use super::world::{Step, World};
-use klog::format::codec::Codec;
-use klog::io::sim::{Fault, OpKind};
-use klog::io::{FileSystem, OpenMode, SimFs};
-use klog::log::{AppendOptions, WriteDurability};
-use klog::types::{LeaderEpoch, Offset};
+use klog::unstable::format::codec::Codec;
+use klog::unstable::io::OpenMode;
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{AppendOptions, FileSystem, LeaderEpoch, Offset, SimFs, WriteDurability};
 use klog::{Error, ErrorKind};
 
 /// A log on a disk of its own with `n` records, each a batch of 72 bytes (hard-cases.md 0.2).
@@ -48,7 +47,7 @@ const FIRST_LOG: &str = "a-0/00000000000000000000.log";
 
 fn log_bytes(disk: &SimFs) -> usize {
     let path = format!("{}/{FIRST_LOG}", crash::DIR);
-    klog::io::read_file(disk, path.as_ref())
+    klog::unstable::io::read_file(disk, path.as_ref())
         .unwrap()
         .unwrap()
         .len()
@@ -307,7 +306,7 @@ fn d67_a_marker_that_was_taken_is_put_back_if_the_opening_fails() {
     let mut world = filled(3);
     world.act(&super::world::Step::Close).unwrap();
     let path = format!("{}/.kafka_cleanshutdown", super::crash::DIR);
-    let read = |world: &World| klog::io::read_file(&world.disk, path.as_ref()).unwrap();
+    let read = |world: &World| klog::unstable::io::read_file(&world.disk, path.as_ref()).unwrap();
     let before = read(&world).unwrap();
     world
         .disk

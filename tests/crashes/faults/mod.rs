@@ -22,9 +22,8 @@ use crash::Random;
 use crash::change::Change;
 use crash::model::{After, Doubt, Expected, Model};
 use crash::run::Seeds;
-use klog::config::Resolved;
-use klog::io::sim::{Fault, Op, OpKind};
-use klog::{Error, ErrorKind};
+use klog::unstable::io::sim::{Fault, Op, OpKind};
+use klog::{Error, ErrorKind, Resolved};
 use world::{Checked, Step, World, config, script};
 
 /// How many scripts have each of their operations fail.

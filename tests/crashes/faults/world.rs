@@ -6,14 +6,12 @@ use super::crash::change::{Change, Failure, Kinds};
 use super::crash::check::check_log;
 use super::crash::model::{After, Expected, Model};
 use super::crash::{self, Random, Record, T};
-use klog::config::Resolved;
-use klog::format::uuid::Uuid;
-use klog::inspect::{DumpOptions, dump};
-use klog::io::{FileSystem, ManualClock, SimFs};
-use klog::log::{AppendOptions, Log, TimeTarget, WriteDurability};
-use klog::manager::{CreateOptions, Manager};
-use klog::types::{Offset, TimestampMs};
-use klog::{Error, ErrorKind};
+use klog::unstable::format::uuid::Uuid;
+use klog::unstable::inspect::{DumpOptions, dump};
+use klog::{
+    AppendOptions, CreateOptions, Error, ErrorKind, FileSystem, Log, Manager, ManualClock, Offset,
+    Resolved, SimFs, TimeTarget, TimestampMs, WriteDurability,
+};
 
 pub(crate) type Checked<T = ()> = Result<T, String>;
 
@@ -182,7 +180,7 @@ impl World {
                     let warnings = manager
                         .report()
                         .iter()
-                        .filter(|f| f.kind == klog::log::FindingKind::Config);
+                        .filter(|f| f.kind == klog::FindingKind::Config);
                     self.warnings.extend(warnings.map(|f| f.text.clone()));
                     self.failed_tasks.push(klog::EventStream::open(
                         &manager,

@@ -16,13 +16,13 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
 
-use klog::error::Result;
-use klog::io::sim::{Fault, Op, OpKind};
-use klog::io::{FileOperation, FileWatch, ManualClock, SimFs, WatchedFs};
-use klog::log::{AppendOptions, Log, WriteDurability};
-use klog::manager::{CreateOptions, HighWatermarks, Manager, ManagerOptions, MissingDir};
-use klog::types::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
-use klog::{Error, ErrorKind};
+use klog::unstable::io::sim::{Fault, Op, OpKind};
+use klog::unstable::io::{FileOperation, FileWatch, WatchedFs};
+use klog::{
+    AppendOptions, CreateOptions, Error, ErrorKind, HighWatermarks, LeaderEpoch, Log, Manager,
+    ManagerOptions, ManualClock, MissingDir, Offset, Result, SimFs, TimestampMs, TopicPartition,
+    WriteDurability,
+};
 
 use crash::{DIR, Record, T, config, partition};
 use support::asleep::sleeps;
@@ -526,7 +526,7 @@ fn a_new_log_that_moves_is_there_once_or_was_never_there() {
     };
     let disk = SimFs::new();
     {
-        use klog::io::{FileSystem, create_dir_all};
+        use klog::unstable::io::{FileSystem, create_dir_all};
         for dir in DIRS {
             create_dir_all(&disk, Path::new(dir)).unwrap();
         }

@@ -8,17 +8,15 @@ use super::crash::model::{After, Expected, Model};
 use super::crash::{self, Random};
 use super::history::{History, adopt};
 use super::{Checked, count};
-use klog::format::checkpoint::{self, RECOVERY_POINT_FILE};
-use klog::inspect::{DumpOptions, dump};
-use klog::io::{FileSystem, ManualClock, SimFs};
-use klog::log::WriteDurability;
-use klog::manager::Manager;
-use klog::types::TimestampMs;
+use klog::unstable::format::checkpoint::{self, RECOVERY_POINT_FILE};
+use klog::unstable::inspect::{DumpOptions, dump};
+use klog::{FileSystem, Manager, ManualClock, SimFs, TimestampMs, WriteDurability};
 
 /// The recovery points on a disk: everything below is promised to be there.
 pub(crate) fn recovery_points(disk: &SimFs) -> Checked<checkpoint::Offsets> {
     let path = format!("{}/{RECOVERY_POINT_FILE}", crash::DIR);
-    let content = klog::io::read_file(disk, path.as_ref()).map_err(|e| format!("{e:?}"))?;
+    let content =
+        klog::unstable::io::read_file(disk, path.as_ref()).map_err(|e| format!("{e:?}"))?;
     checkpoint::parse(&content.unwrap_or_default()).map_err(|e| format!("{e:?}"))
 }
 

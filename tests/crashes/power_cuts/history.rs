@@ -8,12 +8,11 @@ use super::crash::check::{Found, check_log};
 use super::crash::model::{After, Expected, Model};
 use super::crash::{self, Random, T};
 use super::{Checked, Covered, count};
-use klog::config::Resolved;
-use klog::format::uuid::Uuid;
-use klog::io::{ManualClock, SimFs};
-use klog::log::{Log, WriteDurability};
-use klog::manager::{CreateOptions, HighWatermarks, Manager};
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::format::uuid::Uuid;
+use klog::{
+    CreateOptions, HighWatermarks, Log, Manager, ManualClock, Offset, Resolved, SimFs, TimestampMs,
+    WriteDurability,
+};
 
 /// One random history of a directory, with the checks at each of its moments.
 pub(crate) struct History {

@@ -3,7 +3,7 @@
 //! A script first gives the operation work to do. A trial run then lists its file system calls, and the fault is put before one that
 //! it can affect. The seeds take the pairs of operations and faults in turn.
 
-use klog::io::FileOperation;
+use klog::unstable::io::FileOperation;
 
 use super::coverage::Feature;
 use super::generate::Generator;

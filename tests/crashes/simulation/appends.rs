@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use klog::format::builder::BatchOptions;
+use klog::unstable::format::builder::BatchOptions;
 use klog::{
     AppendOptions, AppendResult, Appender, AppenderOptions, BatchBuilder, Codec, CreateOptions,
     LeaderEpoch, Log, Offset, Origin, Patience, ProducerId, ProducerStamp, TxnMarker,

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::inspect::Selection;
-use klog::inspect::copy::{BackupOptions, OnConflict, copy_with};
+use klog::BackupOptions;
+use klog::unstable::backup::{OnConflict, copy_with};
+use klog::unstable::inspect::Selection;
 use klog::{
     Access, Deadline, Error, ErrorKind, FileSystem, Finding, FindingKind, Isolation, Job, Log,
     Manager, Resolved, SimFs, TopicPartition,

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use klog::format::batch::Batch;
-use klog::io::OpenMode;
+use klog::unstable::format::batch::Batch;
+use klog::unstable::io::OpenMode;
 use klog::{Error, FileSystem, Finding};
 
 use super::machine::VOLUMES;

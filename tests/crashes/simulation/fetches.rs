@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use klog::format::batch::{Batch, BatchHeader};
-use klog::format::control::{ControlBatch, read_control_batch};
-use klog::format::decoder::RecordDecoder;
-use klog::format::txn_index::AbortedTxn;
+use klog::unstable::format::batch::{Batch, BatchHeader};
+use klog::unstable::format::control::{ControlBatch, read_control_batch};
+use klog::unstable::format::decoder::RecordDecoder;
+use klog::unstable::format::txn_index::AbortedTxn;
 use klog::{Error, ErrorKind, Isolation, Log, Offset, ReadOptions};
 
 use super::model::Seen;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use klog::io::FileOperation;
+use klog::unstable::io::FileOperation;
 use parking_lot::{Condvar, Mutex};
 
 use crate::support::asleep::sleeps;

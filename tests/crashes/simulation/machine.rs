@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
-use klog::io::{EntryKind, FileOperation, FileWatch, Volume, WatchedFs};
+use klog::unstable::io::{EntryKind, FileOperation, FileWatch, Volume, WatchedFs};
 use klog::{Error, FileSystem, SimFs};
 use parking_lot::Mutex;
 

@@ -155,7 +155,7 @@ impl World {
             }
             if accepts_corruption {
                 let broker = &mut Arc::make_mut(&mut options.config).broker;
-                broker.state_on_corruption(klog::config::OnCorruption::Truncate);
+                broker.state_on_corruption(klog::unstable::config::OnCorruption::Truncate);
             }
             let inner_count = self.running.inner_count;
             let opened = self.call(&process, || Manager::open(options))?;

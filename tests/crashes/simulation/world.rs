@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use klog::io::FileOperation;
-use klog::io::sim::Fault;
+use klog::unstable::io::FileOperation;
+use klog::unstable::io::sim::Fault;
 use klog::{
     Clock, Error, ErrorKind, Finding, Log, Manager, ManualClock, SimFs, TimestampMs, TopicPartition,
 };

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use klog::cleaner::filter::Fate;
-use klog::cleaner::stats::{BatchFate, Stats};
+use klog::unstable::cleaner::filter::Fate;
+use klog::unstable::cleaner::stats::{BatchFate, Stats};
 
 /// How often each thing happened.
 #[derive(Default)]

@@ -5,16 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use klog::cleaner::examine::{Active, examine};
-use klog::cleaner::filter::Fate;
-use klog::cleaner::pass::{PassOptions, Surroundings, clean};
-use klog::cleaner::stats::Cleaned;
-use klog::cleaner::watch::Watch;
-use klog::inspect::log_text;
-use klog::io::RealFs;
-use klog::log::{AppendOptions, Log, Origin};
-use klog::manager::Manager;
-use klog::types::{LeaderEpoch, Offset, TimestampMs};
+use klog::unstable::cleaner::examine::{Active, examine};
+use klog::unstable::cleaner::filter::Fate;
+use klog::unstable::cleaner::pass::{PassOptions, Surroundings, clean};
+use klog::unstable::cleaner::stats::Cleaned;
+use klog::unstable::cleaner::watch::Watch;
+use klog::unstable::inspect::log_text;
+use klog::{AppendOptions, LeaderEpoch, Log, Manager, Offset, Origin, RealFs, TimestampMs};
 
 use super::coverage::Coverage;
 use super::stream::{Kind, Piece, Stream};

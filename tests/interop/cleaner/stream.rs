@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::{Codec, Compressor};
-use klog::format::control;
-use klog::format::legacy::{OldMessage, write_message, write_wrapper};
-use klog::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::{Codec, Compressor};
+use klog::unstable::format::control;
+use klog::unstable::format::legacy::{OldMessage, write_message, write_wrapper};
+use klog::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
 use crate::support::engine::{NOW, Rec};
 use crate::support::random::Random;
@@ -156,13 +156,14 @@ impl Stream {
                 };
             }
             let record = self.record(random);
-            let headers = record
-                .headers
-                .iter()
-                .map(|(key, value)| klog::format::record::Header {
-                    key: key.as_bytes(),
-                    value: value.as_deref(),
-                });
+            let headers =
+                record
+                    .headers
+                    .iter()
+                    .map(|(key, value)| klog::unstable::format::record::Header {
+                        key: key.as_bytes(),
+                        value: value.as_deref(),
+                    });
             let headers: Vec<_> = headers.collect();
             builder
                 .push_at(
@@ -200,7 +201,7 @@ impl Stream {
             options.transactional = transactional;
             producer.in_transaction |= transactional;
             producer.sequence =
-                klog::format::batch::increment_sequence(producer.sequence, last + 1);
+                klog::unstable::format::batch::increment_sequence(producer.sequence, last + 1);
         }
         let bytes = builder.finish(&options).unwrap().to_vec();
         (bytes, base + i64::from(last) + 1, base)

@@ -1,12 +1,12 @@
 //! Makes the bytes of appends, good and bad ones.
 
-use klog::format::batch;
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::{Codec, Compressor};
-use klog::format::control::write_end_marker;
-use klog::format::legacy::{OldMessage, write_message, write_wrapper};
-use klog::format::record::Header;
-use klog::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
+use klog::unstable::format::batch;
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::{Codec, Compressor};
+use klog::unstable::format::control::write_end_marker;
+use klog::unstable::format::legacy::{OldMessage, write_message, write_wrapper};
+use klog::unstable::format::record::Header;
+use klog::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
 use crate::support::engine::{Rec, batch as build};
 

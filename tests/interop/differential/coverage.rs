@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use klog::format::batch::{BatchHeader, Next, next_in_memory};
+use klog::unstable::format::batch::{BatchHeader, Next, next_in_memory};
 
 use super::op::{Append, Ending, Op, Origin, Reopen};
 use super::side::{Appended, Refusal, State};

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use klog::format::snapshot;
+use klog::unstable::format::snapshot;
 
 use super::side::{Opening, State};
 use crate::kafka::{partition_files, unlike};

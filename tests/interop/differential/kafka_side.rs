@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use klog::format::batch::BatchHeader;
+use klog::unstable::format::batch::BatchHeader;
 
 use super::op::{Append, Isolation, Op, Origin, Read};
 use super::side::{

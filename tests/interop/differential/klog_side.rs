@@ -4,16 +4,13 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::{ConfigSet, Resolved};
-use klog::error::{Error, ErrorKind};
-use klog::inspect::{DumpOptions, dump};
-use klog::io::{FileSystem, ManualClock, RealFs};
-use klog::log::{
-    AppendOptions, FirstBatch, Isolation as KlogIsolation, LeaderEpochRule, Log,
-    Origin as KlogOrigin, ReadCut, ReadOptions, TimeTarget,
+use klog::unstable::inspect::{DumpOptions, dump};
+use klog::{
+    AppendOptions, ConfigSet, CreateOptions, Error, ErrorKind, FileSystem, FirstBatch,
+    HighWatermarks, Isolation as KlogIsolation, LeaderEpoch, LeaderEpochRule, Log, Manager,
+    ManagerOptions, ManualClock, MissingDir, Offset, Origin as KlogOrigin, ReadCut, ReadOptions,
+    RealFs, Resolved, TimeTarget, TimestampMs, TopicPartition,
 };
-use klog::manager::{CreateOptions, HighWatermarks, Manager, ManagerOptions, MissingDir};
-use klog::types::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
 
 use super::files::write_checkpoints;
 use super::kafka_side::whole_batches;
@@ -54,10 +51,10 @@ impl KlogSide {
         let manager = Manager::open(ManagerOptions {
             dirs: vec![dir.to_path_buf()],
             missing_dir: MissingDir::Refuse,
-            access: klog::manager::Access::Own,
+            access: klog::Access::Own,
             config: Arc::clone(&self.config),
             fs: Arc::new(RealFs),
-            clock: Arc::clone(&self.clock) as Arc<dyn klog::io::Clock>,
+            clock: Arc::clone(&self.clock) as Arc<dyn klog::Clock>,
             recovery_threads: Some(1),
             broker_epoch: -1,
             high_watermarks: HighWatermarks::FromCheckpoint,
@@ -248,10 +245,10 @@ impl Side for KlogSide {
         let log = self.log();
         let info = log.info();
         let segments = log.segment_list();
-        let aborted = |segment: &Arc<klog::segment::Segment>| {
+        let aborted = |segment: &Arc<klog::unstable::segment::Segment>| {
             let base = segment.base_offset().0;
             let txns = segment.aborted_txns().unwrap();
-            let line = |txn: &klog::format::txn_index::AbortedTxn| {
+            let line = |txn: &klog::unstable::format::txn_index::AbortedTxn| {
                 [
                     base,
                     txn.producer_id.0,
@@ -326,7 +323,7 @@ impl Side for KlogSide {
     }
 }
 
-fn producer(known: &klog::state::producer::Producer) -> Producer {
+fn producer(known: &klog::unstable::state::producer::Producer) -> Producer {
     Producer {
         epoch: known.epoch,
         coordinator_epoch: known.coordinator_epoch,

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use klog::format::batch::{Batch, BatchHeader};
-use klog::format::decoder::RecordDecoder;
+use klog::unstable::format::batch::{Batch, BatchHeader};
+use klog::unstable::format::decoder::RecordDecoder;
 use tempfile::TempDir;
 
 use super::coverage::Coverage;

@@ -1,6 +1,6 @@
 //! Random settings of a topic.
 
-use klog::format::codec::Codec;
+use klog::unstable::format::codec::Codec;
 
 use crate::support::random::Random;
 

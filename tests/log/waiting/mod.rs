@@ -12,17 +12,12 @@ mod waiters;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use klog::error::ErrorKind;
-use klog::io::Deadline;
-use klog::log::{
-    Condition, CursorOptions, Isolation, Log, ProducerStamp, ReadOptions, TxnMarker, WaitKind,
+use klog::unstable::service::{Ending, next_records_waiting, read_waiting, wait};
+use klog::{
+    CancelToken, Condition, CursorOptions, Deadline, ErrorKind, EventOptions, EventStream,
+    Isolation, Log, Manager, Offset, Patience, ProducerId, ProducerStamp, ReadOptions, TxnMarker,
+    WaitKind, Waiter,
 };
-use klog::manager::Manager;
-use klog::service::{
-    CancelToken, Ending, EventOptions, EventStream, Patience, Waiter, next_records_waiting,
-    read_waiting, wait,
-};
-use klog::types::{Offset, ProducerId};
 
 use support::asleep::{all_woken, woken};
 use support::engine::{Home, NOW, builder, fill, log, rec, t0};
@@ -96,7 +91,7 @@ fn the_last_stable_offset_waits_for_the_end_of_a_transaction() {
     let home = Home::new();
     let manager = home.open();
     let t = t0(&manager);
-    let options = klog::log::AppendOptions {
+    let options = klog::AppendOptions {
         producer: Some(ProducerStamp {
             id: ProducerId(7),
             epoch: 0,
@@ -120,7 +115,7 @@ fn the_last_stable_offset_waits_for_the_end_of_a_transaction() {
     let ended = woken(
         || waits(&t, stable),
         || {
-            t.append_marker(&marker, &klog::log::AppendOptions::default())
+            t.append_marker(&marker, &klog::AppendOptions::default())
                 .unwrap();
         },
     );
@@ -262,7 +257,7 @@ fn a_token_ends_the_calls_that_carry_it_and_no_others() {
     let carried = Patience::ENDLESS.cancelled_by(&fired);
     let spared = Patience::ENDLESS.cancelled_by(&other);
     let first = |patience: Patience<'_>| waits_for(&t, end_above(0), &patience);
-    let polls = || match events.poll_each(&carried, |_| klog::service::Take::More) {
+    let polls = || match events.poll_each(&carried, |_| klog::Take::More) {
         Ok(_) => Ok(-7),
         Err(e) => Err(e.kind()),
     };

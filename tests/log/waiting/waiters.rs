@@ -3,11 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::error::ErrorKind;
-use klog::io::Deadline;
-use klog::log::{Condition, Log};
-use klog::service::{Ending, Patience, Waiter};
-use klog::types::Offset;
+use klog::unstable::service::Ending;
+use klog::{Condition, Deadline, ErrorKind, Log, Offset, Patience, Waiter};
 
 use super::end_above;
 use crate::support::asleep::woken;
@@ -27,7 +24,7 @@ fn is_readable_within(fd: i32, timeout_ms: i32) -> bool {
     unsafe { libc::poll(&raw mut poll, 1, timeout_ms) == 1 }
 }
 
-fn poll<T: klog::service::Tag>(waiter: &Waiter<T>, max: usize) -> Vec<(T, Result<i64, ErrorKind>)> {
+fn poll<T: klog::Tag>(waiter: &Waiter<T>, max: usize) -> Vec<(T, Result<i64, ErrorKind>)> {
     match waiter.poll(max, &Patience::NONE) {
         Err(e) if e.kind() == ErrorKind::TimedOut => Vec::new(),
         other => other

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicIsize, Ordering::SeqCst};
 
-use klog::inspect::copy::copy;
-use klog::io::{FileOperation, FileWatch, OpenMode, WatchedFs};
+use klog::unstable::backup::copy;
+use klog::unstable::io::{FileOperation, FileWatch, OpenMode, WatchedFs};
 use klog::{Finding, FindingKind};
 
 use super::*;

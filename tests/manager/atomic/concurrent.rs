@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
-use klog::io::{FileOperation, FileWatch, WatchedFs};
+use klog::unstable::io::{FileOperation, FileWatch, WatchedFs};
 use klog::{FindingKind, RealFs};
 
 use super::*;
@@ -89,7 +89,7 @@ fn a_backup_beside_a_processor_holds_all_or_none_of_each_write() {
         let before = log(&manager, "a-0").end_offset().0;
         std::thread::scope(|scope| {
             let backup = scope.spawn(|| {
-                klog::inspect::copy::copy(&fs, from, to, &[], &home.config())
+                klog::unstable::backup::copy(&fs, from, to, &[], &home.config())
                     .unwrap()
                     .1
             });

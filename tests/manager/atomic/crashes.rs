@@ -1,7 +1,8 @@
 //! Replay of the journal.
 
-use klog::inspect::{copy::copy, verify::verify};
-use klog::io::{OpenMode, Volume};
+use klog::unstable::backup::copy;
+use klog::unstable::inspect::verify::verify;
+use klog::unstable::io::{OpenMode, Volume};
 use klog::{AppendOptions, ProducerId, ProducerStamp};
 
 use super::*;
@@ -136,7 +137,7 @@ fn readers_backups_and_repairs_see_the_completed_writes() {
     copy(&fs, "/d".as_ref(), "/copy".as_ref(), &[], &config).unwrap();
     assert_eq!(other.files_below(Path::new("/d")), before);
     let repaired =
-        klog::inspect::repair::apply(&fs, "/d".as_ref(), &config, "/kept".as_ref()).unwrap();
+        klog::unstable::repair::apply(&fs, "/d".as_ref(), &config, "/kept".as_ref()).unwrap();
     assert!(!repaired.left.is_damaged());
     assert_eq!(processed(&open(&other.after_kill())), 3);
     other.rename("/d".as_ref(), "/old".as_ref()).unwrap();
@@ -239,9 +240,15 @@ fn accepting_a_corrupt_journal_gives_out_no_offset_of_an_intact_entry_again() {
         assert!(copy(&fs, "/e".as_ref(), "/d".as_ref(), &[], &config).is_err());
         assert_eq!(bytes(&disk, JOURNAL), journal);
         if repairs {
-            let method = klog::repair::Method::ByLog;
-            klog::repair::apply_with(&fs, "/d".as_ref(), &config, "/kept".as_ref(), method)
-                .unwrap();
+            let method = klog::unstable::repair::Method::ByLog;
+            klog::unstable::repair::apply_with(
+                &fs,
+                "/d".as_ref(),
+                &config,
+                "/kept".as_ref(),
+                method,
+            )
+            .unwrap();
         } else {
             let manager = open_with(&disk, Access::Own, &[("klog.on.corruption", "salvage")]);
             manager.unwrap().close().unwrap();
@@ -362,7 +369,7 @@ fn version_1_is_replayed_and_a_later_one_is_refused() {
         .collect();
     assert_eq!(values, ["one", "two"]);
     journal[11] = 2;
-    let checksum = klog::format::crc::crc32c(&journal[..28]);
+    let checksum = klog::unstable::format::crc::crc32c(&journal[..28]);
     journal[28..32].copy_from_slice(&checksum.to_be_bytes());
     put(&disk, JOURNAL, &journal);
     assert!(

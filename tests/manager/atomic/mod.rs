@@ -7,7 +7,7 @@ mod crashes;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::io::sim::{Fault, OpKind};
+use klog::unstable::io::sim::{Fault, OpKind};
 use klog::{
     Access, ConfigSet, CreateOptions, ErrorKind, FileSystem, Log, Manager, ManagerOptions,
     MissingDir, Offset, Pass, SimFs, TopicPartition, WriteBatch,
@@ -282,8 +282,8 @@ fn erasing_a_key_also_erases_it_from_the_journal() {
 
 #[test]
 fn a_write_ends_a_wait_for_durable_records() {
-    use klog::log::{Condition, WaitKind};
-    use klog::service::{Patience, wait};
+    use klog::unstable::log::{Condition, WaitKind};
+    use klog::unstable::service::{Patience, wait};
     let home = Home::new();
     let manager = home.open();
     let t = crate::support::engine::t0(&manager);

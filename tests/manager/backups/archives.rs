@@ -1,8 +1,9 @@
 //! Archives on the simulated disk: crashes of a restore, and faults of the source. tests/cli/archives has the command.
 
-use klog::io::sim::{Fault, OpKind};
+use klog::ErrorKind;
+use klog::unstable::io::OpenMode;
+use klog::unstable::io::sim::{Fault, OpKind};
 use klog::unstable::{Capture, EntryHeader, EntrySink, Restore, Summary};
-use klog::{ErrorKind, io::OpenMode};
 
 use super::*;
 

@@ -8,11 +8,11 @@ mod moves;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::inspect::Selection;
-use klog::inspect::copy::Backup;
-use klog::inspect::verify::{Severity, verify};
-use klog::io::{FileOperation, FileWatch, WatchedFs};
-use klog::log::{AppendOptions, Origin};
+use klog::unstable::backup::Backup;
+use klog::unstable::inspect::Selection;
+use klog::unstable::inspect::verify::{Severity, verify};
+use klog::unstable::io::{FileOperation, FileWatch, WatchedFs};
+use klog::{AppendOptions, Origin};
 use klog::{
     BackupOptions, CleanOptions, ConfigSet, CreateOptions, FileSystem, FindingKind, Log, Manager,
     ManagerOptions, MissingDir, Offset, Pass, SimFs, TopicPartition, WriteDurability,
@@ -464,7 +464,9 @@ fn a_compacted_end_of_a_segment_is_followed_although_the_cleaner_checkpoint_lags
     back_up(disk.clone(), &["/a"]);
     // What the cleaner leaves of the first segment, if it is killed before its checkpoint.
     let path = Path::new("/a/table-0/00000000000000000000.log");
-    let segment = disk.open(path, klog::io::OpenMode::ReadWrite).unwrap();
+    let segment = disk
+        .open(path, klog::unstable::io::OpenMode::ReadWrite)
+        .unwrap();
     segment
         .set_len(v2(0, &[("kept", "1")]).len() as u64)
         .unwrap();
@@ -509,7 +511,9 @@ fn a_segment_that_is_shortened_after_its_compaction_does_not_replace_its_copy() 
         manager.close().unwrap();
         back_up(disk.clone(), &["/a"]);
         let path = Path::new("/a/table-0/00000000000000000000.log");
-        let segment = disk.open(path, klog::io::OpenMode::ReadWrite).unwrap();
+        let segment = disk
+            .open(path, klog::unstable::io::OpenMode::ReadWrite)
+            .unwrap();
         segment.set_len(v2(0, &[("a", "1")]).len() as u64).unwrap();
         if !has_manifest {
             disk.remove_file(&path.with_file_name(MANIFEST)).unwrap();

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::inspect::Selection;
+use klog::unstable::inspect::Selection;
 use klog::{BackupOptions, ConfigSet, FileSystem, Offset, SimFs};
 
 use super::{damage, is_complete, open, paths};

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::io::Volume;
-use klog::manager::Task;
+use klog::Task;
+use klog::unstable::io::Volume;
 use klog::{
     CleanOptions, Cursor, CursorOptions, ErrorKind, EventKind, EventOptions, EventStream,
     FileSystem, Manager, ManagerOptions, MissingDir, Offset, OffsetReset, Pass, RealFs, SimFs,
@@ -363,7 +363,7 @@ fn a_backup_has_the_offset_of_whoever_committed_last() {
     let (owner, consumer) = (owner(&home), consumer(&home));
     let copied = || {
         let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
-        klog::inspect::copy::copy(&fs, &home.dir, &backup.dir, &[], &home.config()).unwrap();
+        klog::unstable::backup::copy(&fs, &home.dir, &backup.dir, &[], &home.config()).unwrap();
         position(&backup.follow(), "g").unwrap()
     };
     for offset in [3, 8] {

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::format::crc::crc32c;
-use klog::inspect::copy::{OnConflict, copy_with};
+use klog::unstable::backup::{OnConflict, copy_with};
+use klog::unstable::format::crc::crc32c;
 use klog::{
     CleanOptions, ConfigSet, CreateOptions, CursorOptions, EventKind, EventOptions, EventStream,
     FileSystem, Manager, ManagerOptions, MissingDir, Offset, OffsetReset, Pass, RealFs, SimFs,

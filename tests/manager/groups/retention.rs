@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::inspect::dry_retain;
+use klog::unstable::inspect::dry_retain;
 use klog::{
     CleanOptions, Clock, EventKind, EventOptions, EventStream, FileSystem, Log, Offset, Pass,
     RealFs, TopicOverrides,

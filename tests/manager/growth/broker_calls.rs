@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use klog::format::builder::BatchOptions;
-use klog::format::checkpoint::{self, LOG_START_FILE};
-use klog::format::codec::Codec;
-use klog::io::read_file;
-use klog::log::{AppendOptions, CursorOptions, Log, ReadOptions};
-use klog::manager::{CleanOptions, CreateOptions, Manager, Roll};
-use klog::types::{Offset, ProducerId, TopicPartition};
+use klog::unstable::format::builder::BatchOptions;
+use klog::unstable::format::checkpoint::{self, LOG_START_FILE};
+use klog::unstable::format::codec::Codec;
+use klog::unstable::io::read_file;
+use klog::{
+    AppendOptions, CleanOptions, CreateOptions, CursorOptions, Log, Manager, Offset, ProducerId,
+    ReadOptions, Roll, TopicPartition,
+};
 
 use super::counted::{Disk, append_one};
 use crate::support::engine::{NOW, Rec, batch, builder, offsets, rec, segments, t0};
@@ -266,7 +267,9 @@ fn recovery_rebuilds_a_shortened_transaction_index_of_the_flushed_batches() {
         if is_removed {
             killed.fs().remove_file(txn_index).unwrap();
         } else {
-            let emptied = killed.fs().open(txn_index, klog::io::OpenMode::Truncate);
+            let emptied = killed
+                .fs()
+                .open(txn_index, klog::unstable::io::OpenMode::Truncate);
             emptied.unwrap();
         }
         assert_eq!(aborted(&t0(&killed.open())), aborted(&log));

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-use klog::config::ConfigSet;
-use klog::format::builder::BatchBuilder;
-use klog::io::sim::{Op, OpKind};
-use klog::io::{FileSystem, ManualClock, SimFs};
-use klog::log::{AppendOptions, Log};
-use klog::manager::{Manager, ManagerOptions, MissingDir};
-use klog::types::TimestampMs;
+use klog::unstable::format::builder::BatchBuilder;
+use klog::unstable::io::sim::{Op, OpKind};
+use klog::{
+    AppendOptions, ConfigSet, FileSystem, Log, Manager, ManagerOptions, ManualClock, MissingDir,
+    SimFs, TimestampMs,
+};
 
 use crate::support::engine::{NOW, t0};
 

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use klog::log::{CursorOptions, Log, ReadOptions, TimeTarget};
-use klog::types::{Offset, TimestampMs};
+use klog::{CursorOptions, Log, Offset, ReadOptions, TimeTarget, TimestampMs};
 
 use super::counted::{Disk, Done, SEGMENT_BATCHES, append_one, time_of};
 use crate::support::engine::t0;

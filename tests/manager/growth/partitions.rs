@@ -1,7 +1,6 @@
 //! Directories of few and of many partitions.
 
-use klog::manager::{CreateOptions, Manager};
-use klog::types::TopicPartition;
+use klog::{CreateOptions, Manager, TopicPartition};
 
 use super::counted::{Disk, append_one, assert_linear};
 

@@ -4,12 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::ConfigSet;
-use klog::format::checkpoint::{self, CLEANER_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
-use klog::inspect::copy::copy;
-use klog::io::read_file;
-use klog::manager::{CleanOptions, CreateOptions, Manager, Pass, Task};
-use klog::types::TopicPartition;
+use klog::unstable::backup::copy;
+use klog::unstable::format::checkpoint::{self, CLEANER_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
+use klog::unstable::io::read_file;
+use klog::{CleanOptions, ConfigSet, CreateOptions, Manager, Pass, Task, TopicPartition};
 
 use super::counted::{Disk, Done, append_one, assert_linear};
 

@@ -1,10 +1,9 @@
 //! What goes through a whole log: append, scan, open, recovery, cleaning.
 
-use klog::cleaner::examine::{Active, examine};
-use klog::cleaner::pass::{PassOptions, Surroundings, clean};
-use klog::cleaner::watch::Watch;
-use klog::log::CursorOptions;
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::cleaner::examine::{Active, examine};
+use klog::unstable::cleaner::pass::{PassOptions, Surroundings, clean};
+use klog::unstable::cleaner::watch::Watch;
+use klog::{CursorOptions, Offset, TimestampMs};
 
 use super::counted::{Disk, Done, SEGMENT_BATCHES, append_one, assert_linear};
 use crate::support::engine::{NOW, t0};

@@ -1,6 +1,6 @@
 //! The lag of groups, the unread records that were deleted, and the offsets that `resume` skipped.
 
-use klog::service::metrics::{self, METRICS};
+use klog::unstable::service::metrics::{self, METRICS};
 use klog::{CursorOptions, Log, Manager, Offset, OffsetReset, Pass, WriteDurability};
 
 use super::value;

@@ -17,16 +17,14 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use klog::config::ConfigSet;
-use klog::error::ErrorKind;
-use klog::format::batch::stamp;
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::crc::crc32;
-use klog::io::ManualClock;
-use klog::log::{AppendOptions, Log, Origin, TxnMarker};
-use klog::manager::{CreateOptions, Manager, ManagerOptions, Pass};
-use klog::service::metrics::{self, METRICS, MetricKind};
-use klog::types::{LeaderEpoch, ProducerId, TimestampMs, TopicPartition};
+use klog::unstable::format::batch::stamp;
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::crc::crc32;
+use klog::unstable::service::metrics::{self, METRICS, MetricKind};
+use klog::{
+    AppendOptions, ConfigSet, CreateOptions, ErrorKind, LeaderEpoch, Log, Manager, ManagerOptions,
+    ManualClock, Origin, Pass, ProducerId, TimestampMs, TopicPartition, TxnMarker,
+};
 
 use exposition::parse;
 use support::engine::{Home, NOW, append, batch, builder, fill, log, offsets, read, rec, t0};

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use klog::error::Result;
-use klog::io::{DirEntry, File, FileLock, FileSystem, OpenMode, RealFs, Stat};
-use klog::manager::{DirOpening, Manager, ManagerOptions, OpenProgress};
+use klog::unstable::io::{DirEntry, File, FileLock, OpenMode, Stat};
+use klog::unstable::manager::DirOpening;
+use klog::{FileSystem, Manager, ManagerOptions, OpenProgress, RealFs, Result};
 
 use super::support::engine::{Home, fill, t0};
 use super::*;

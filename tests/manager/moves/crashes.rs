@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
-use klog::ErrorKind;
-use klog::io::sim::{Fault, Op, OpKind};
-use klog::log::AppendOptions;
+use klog::unstable::io::sim::{Fault, Op, OpKind};
+use klog::{AppendOptions, ErrorKind};
 
 use super::support::engine::{NOW, builder, rec};
 use super::*;

@@ -2,8 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use klog::TopicOverrides;
-use klog::manager::{CleanOptions, Pass};
+use klog::{CleanOptions, Pass, TopicOverrides};
 
 use super::support::random::Random;
 use super::*;

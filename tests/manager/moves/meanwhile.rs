@@ -4,13 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-use klog::ErrorKind;
-use klog::config::ConfigSet;
-use klog::io::RealFs;
-use klog::io::sim::{Fault, OpKind};
-use klog::log::{AppendOptions, CursorOptions, Log, WriteDurability};
-use klog::manager::{CreateOptions, Manager, ManagerOptions};
-use klog::types::Offset;
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{
+    AppendOptions, ConfigSet, CreateOptions, CursorOptions, ErrorKind, Log, Manager,
+    ManagerOptions, Offset, RealFs, WriteDurability,
+};
 
 use super::support::engine::{self, NOW, builder, rec, segments};
 use super::*;
@@ -44,7 +42,7 @@ fn what_happens_to_the_log_meanwhile_happens_to_the_copy() {
         ("segments are deleted", |m, log| {
             log.roll().unwrap();
             m.delete_records(log, log.end_offset()).unwrap();
-            m.retain(log, klog::manager::Pass::Apply).unwrap();
+            m.retain(log, klog::Pass::Apply).unwrap();
         }),
     ];
     for (name, meanwhile) in cases {
@@ -252,14 +250,15 @@ fn the_entry_of_a_removed_copy_does_not_make_a_deleted_log_look_lost() {
         manager.close().unwrap();
         // The target of an abandoned move, which cannot rewrite its checkpoint.
         let checkpoint = format!("{B}/recovery-point-offset-checkpoint");
-        klog::io::replace_file(&two.disk, Path::new(&checkpoint), b"0\n1\nt 0 5\n").unwrap();
+        klog::unstable::io::replace_file(&two.disk, Path::new(&checkpoint), b"0\n1\nt 0 5\n")
+            .unwrap();
         two.disk.inject(Fault {
             times: u64::MAX,
             ..Fault::once(OpKind::Write, &checkpoint, errno)
         });
         let manager = two.open();
         manager.delete_log(&t0()).unwrap();
-        let _ = manager.run(klog::manager::Task::DeleteLogs);
+        let _ = manager.run(klog::Task::DeleteLogs);
         let _ = manager.close();
         two.disk.clear_faults();
         let manager = two.open();

@@ -20,12 +20,11 @@ mod whole;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::Error;
-use klog::config::ConfigSet;
-use klog::io::{Clock, FileSystem, ManualClock, SimFs};
-use klog::log::{AppendOptions, CursorOptions, Log, ProducerStamp, TxnMarker};
-use klog::manager::{CreateOptions, HighWatermarks, Manager, ManagerOptions, MissingDir};
-use klog::types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicPartition};
+use klog::{
+    AppendOptions, Clock, ConfigSet, CreateOptions, CursorOptions, Error, FileSystem,
+    HighWatermarks, LeaderEpoch, Log, Manager, ManagerOptions, ManualClock, MissingDir, Offset,
+    ProducerId, ProducerStamp, SimFs, TimestampMs, TopicPartition, TxnMarker,
+};
 
 use support::engine::{self, NOW, append_in_epoch, builder, epochs, rec};
 
@@ -169,8 +168,8 @@ fn content(log: &Arc<Log>) -> Content {
         end: log.end_offset().0,
         high_watermark: log.high_watermark().0,
         stable: log.last_stable_offset().0,
-        records: all(klog::log::Isolation::LogEnd),
-        committed: all(klog::log::Isolation::TxnCommitted),
+        records: all(klog::Isolation::LogEnd),
+        committed: all(klog::Isolation::TxnCommitted),
         epochs: epochs(log),
         producers,
     }

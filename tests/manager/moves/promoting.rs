@@ -1,9 +1,8 @@
 //! A promoted future log has no record that was truncated or erased from its log.
 
-use klog::ErrorKind;
-use klog::io::OpenMode;
-use klog::io::sim::{Fault, OpKind};
-use klog::manager::Pass;
+use klog::unstable::io::OpenMode;
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{ErrorKind, Pass};
 
 use super::*;
 
@@ -185,7 +184,7 @@ fn startup_gives_a_future_log_the_truncation_that_its_killed_move_missed() {
 
 #[test]
 fn startup_keeps_a_future_log_whose_log_has_lost_records() {
-    let losses: [fn(&dyn klog::io::File); 3] = [
+    let losses: [fn(&dyn klog::unstable::io::File); 3] = [
         |segment| segment.set_len(0).unwrap(),
         |segment| segment.set_len(100).unwrap(),
         |segment| segment.write_at(b"?", 65).unwrap(),

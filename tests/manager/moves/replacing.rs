@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use klog::format::uuid::Uuid;
-use klog::io::sim::{Fault, OpKind};
+use klog::unstable::format::uuid::Uuid;
+use klog::unstable::io::sim::{Fault, OpKind};
 use klog::{CreateOptions, Error, ErrorKind, FileSystem, Offset, TopicPartition};
 
 use super::{A, B, Two, fill, log_in, move_to, t0};
@@ -73,7 +73,7 @@ fn a_corrupt_move_note_retires_no_log() {
         manager.close().unwrap();
         let note = Path::new(A).join(format!("t-0.{:032x}-delete", 7));
         two.disk.create_dir(&note).unwrap();
-        klog::io::replace_file(
+        klog::unstable::io::replace_file(
             &two.disk,
             &note.join("moved-to"),
             format!("t-0\n{copy}\n").as_bytes(),

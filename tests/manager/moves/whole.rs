@@ -2,8 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use klog::manager::{CreateOptions, HighWatermarks};
-use klog::types::{Offset, TopicPartition};
+use klog::{CreateOptions, HighWatermarks, Offset, TopicPartition};
 use klog::{Error, ErrorKind};
 
 use super::support::engine::{self, NOW, builder, rec, scan};

@@ -5,8 +5,7 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use klog::log::{AppendOptions, Isolation, LeaderEpochRule, Log, Origin};
-use klog::types::{LeaderEpoch, Offset};
+use klog::{AppendOptions, Isolation, LeaderEpoch, LeaderEpochRule, Log, Offset, Origin};
 
 use super::pair::{Whole, all, followed};
 use crate::support::engine::{Home, fill, log, offsets, segments, t0};

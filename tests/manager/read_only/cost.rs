@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use klog::config::ConfigSet;
-use klog::io::{ManualClock, SimFs};
-use klog::log::Isolation;
-use klog::manager::{Access, Manager, ManagerOptions, MissingDir};
-use klog::types::TimestampMs;
+use klog::{
+    Access, ConfigSet, Isolation, Manager, ManagerOptions, ManualClock, MissingDir, SimFs,
+    TimestampMs,
+};
 
 use super::pair::{all, followed};
 use crate::support::engine::{NOW, Rec, append, rec, t0};

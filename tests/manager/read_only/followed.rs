@@ -1,9 +1,9 @@
 //! What an owner does to its logs is what a follower sees after a refresh.
 
-use klog::error::ErrorKind;
-use klog::log::{CursorOptions, Isolation, Log};
-use klog::manager::{Access, HighWatermarks, Manager, ManagerOptions, Pass, Task};
-use klog::types::Offset;
+use klog::{
+    Access, CursorOptions, ErrorKind, HighWatermarks, Isolation, Log, Manager, ManagerOptions,
+    Offset, Pass, Task,
+};
 
 use super::pair::{Pair, all, ensure_same, followed};
 use crate::support::engine::{
@@ -319,7 +319,7 @@ fn a_log_that_could_not_be_loaded_is_tried_again_when_asked() {
         .set_len(3 << 30)
         .unwrap();
     let follower = home.follow();
-    let partition = klog::types::TopicPartition::new("t", 0);
+    let partition = klog::TopicPartition::new("t", 0);
     assert_eq!(
         follower.log(&partition).unwrap_err().kind(),
         ErrorKind::TooLarge
@@ -340,7 +340,10 @@ fn a_manager_that_owns_its_directories_has_nothing_to_refresh() {
     fill(&owned, 3);
     owner.refresh().unwrap();
     owner.refresh_log(&owned).unwrap();
-    assert_eq!(owned.refresh(None).unwrap(), klog::log::Refreshed::UpToDate);
+    assert_eq!(
+        owned.refresh(None).unwrap(),
+        klog::unstable::log::Refreshed::UpToDate
+    );
     assert_eq!((owner.access(), offsets(&owned, 0).len()), (Access::Own, 3));
     owner.close().unwrap();
     assert_eq!(owner.refresh().unwrap_err().kind(), ErrorKind::Closed);

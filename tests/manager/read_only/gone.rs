@@ -2,10 +2,9 @@
 
 use std::fs;
 
-use klog::error::ErrorKind;
-use klog::log::CursorOptions;
-use klog::manager::{Access, Manager, ManagerOptions, Task};
-use klog::types::{Offset, TopicPartition};
+use klog::{
+    Access, CursorOptions, ErrorKind, Manager, ManagerOptions, Offset, Task, TopicPartition,
+};
 
 use super::pair::{Pair, followed};
 use crate::support::engine::{Home, fill, log, offsets, read};

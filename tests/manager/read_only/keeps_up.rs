@@ -3,12 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
-use klog::config::ConfigSet;
-use klog::error::ErrorKind;
-use klog::log::CursorOptions;
-use klog::manager::{Access, Manager, ManagerOptions};
-use klog::service::{Patience, next_records_waiting};
-use klog::types::Offset;
+use klog::unstable::service::next_records_waiting;
+use klog::{
+    Access, ConfigSet, CursorOptions, ErrorKind, Manager, ManagerOptions, Offset, Patience,
+};
 
 use super::pair::{Pair, ensure_same, followed};
 use super::truncated::{cursor_at, drain, put};

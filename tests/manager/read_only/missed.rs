@@ -4,11 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use klog::error::Result;
-use klog::io::{DirEntry, File, FileLock, FileSystem, OpenMode, RealFs, Stat};
-use klog::log::Isolation;
-use klog::manager::{Access, Manager, ManagerOptions};
-use klog::types::TimestampMs;
+use klog::unstable::io::{DirEntry, File, FileLock, OpenMode, Stat};
+use klog::{Access, FileSystem, Isolation, Manager, ManagerOptions, RealFs, Result, TimestampMs};
 
 use super::pair::{all, followed};
 use crate::support::engine::{Home, fill, t0};

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
-use klog::io::{
-    Deadline, DirEntry, File, FileLock, FileOperation, FileWatch, OpenMode, Stat, WatchedFs,
+use klog::unstable::io::{
+    DirEntry, File, FileLock, FileOperation, FileWatch, OpenMode, Stat, WatchedFs,
 };
-use klog::log::{Condition, WaitKind};
-use klog::service::{CancelToken, Patience, Waiter, wait};
+use klog::unstable::service::wait;
 use klog::{
-    Cursor, CursorOptions, ErrorKind, FileSystem, Manager, ManagerOptions, Offset, OffsetReset,
-    RealFs, Result, TimestampMs, WriteDurability,
+    CancelToken, Condition, Cursor, CursorOptions, Deadline, ErrorKind, FileSystem, Manager,
+    ManagerOptions, Offset, OffsetReset, Patience, RealFs, Result, TimestampMs, WaitKind, Waiter,
+    WriteDurability,
 };
 
 use crate::support::child::{Worker, say, work_dir};

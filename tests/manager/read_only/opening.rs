@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::inspect::list_logs;
-use klog::io::{FileOperation, FileWatch, OpenMode, WatchedFs};
-use klog::manager::{Access, Task};
+use klog::unstable::inspect::list_logs;
+use klog::unstable::io::{FileOperation, FileWatch, OpenMode, WatchedFs};
+use klog::{Access, Task};
 use klog::{FileSystem, Log, Manager, ManagerOptions, MissingDir, SimFs};
 
 use super::pair::ensure_same;

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use klog::format::names::parse_topic_partition;
-use klog::format::record::Record;
-use klog::log::{ControlRecords, CursorOptions, Isolation, Log};
-use klog::manager::Manager;
+use klog::unstable::format::names::parse_topic_partition;
+use klog::unstable::format::record::Record;
+use klog::{ControlRecords, CursorOptions, Isolation, Log, Manager};
 
 use crate::support::engine::{Home, epochs, t0};
 use crate::support::producing::aborted;
@@ -79,8 +78,8 @@ pub(crate) fn all(log: &Arc<Log>, isolation: Isolation) -> Vec<Whole> {
 
 /// What a look-up for each of some times finds.
 fn by_times(log: &Log) -> Vec<String> {
-    use klog::log::TimeTarget;
-    use klog::types::TimestampMs;
+    use klog::TimeTarget;
+    use klog::TimestampMs;
     let times = (0..8).map(|i| TimeTarget::At(TimestampMs(crate::support::engine::NOW + 3 * i)));
     times
         .chain([TimeTarget::MaxTimestamp])

@@ -1,7 +1,6 @@
 //! Random histories of an owner: after each refresh the follower has what the owner has, wherever it looked before.
 
-use klog::manager::{Pass, Task};
-use klog::types::Offset;
+use klog::{Offset, Pass, Task};
 
 use super::pair::{ensure_same_log, followed};
 use crate::support::engine::{Home, append_in_epoch, log, t0};
@@ -102,7 +101,7 @@ fn whatever_the_owner_does_the_follower_sees() {
 }
 
 /// Where each producer goes on.
-fn sequences_of(log: &klog::log::Log, mut sequences: [i32; 3]) -> [i32; 3] {
+fn sequences_of(log: &klog::Log, mut sequences: [i32; 3]) -> [i32; 3] {
     for (id, producer) in log.producers() {
         if let (Some(last), Some(next)) = (
             producer.batches.back(),

@@ -6,10 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use klog::error::Result;
-use klog::io::{FileOperation, FileWatch, RealFs, WatchedFs};
-use klog::log::Isolation;
-use klog::manager::{Access, Manager, ManagerOptions};
+use klog::unstable::io::{FileOperation, FileWatch, WatchedFs};
+use klog::{Access, Isolation, Manager, ManagerOptions, RealFs, Result};
 
 use super::pair::{all, followed};
 use crate::support::engine::{Home, fill, t0};

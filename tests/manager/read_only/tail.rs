@@ -1,8 +1,7 @@
 //! Ends of files that are not, or not yet, whole batches.
 
-use klog::format::batch::BatchHeader;
-use klog::log::{AppendOptions, CursorOptions, Isolation, ProducerStamp};
-use klog::types::Offset;
+use klog::unstable::format::batch::BatchHeader;
+use klog::{AppendOptions, CursorOptions, Isolation, Offset, ProducerStamp};
 
 use super::pair::{all, ensure_same, followed};
 use crate::support::engine::{Home, NOW, builder, fill, rec, scan, t0, v2};

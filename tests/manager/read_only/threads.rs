@@ -2,9 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use klog::log::CursorOptions;
-use klog::manager::{Pass, Task};
-use klog::types::Offset;
+use klog::{CursorOptions, Offset, Pass, Task};
 
 use super::pair::{Pair, ensure_same};
 use crate::support::engine::{Home, NOW, append, rec};

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-use klog::inspect::{DumpOptions, Selection, dump};
-use klog::io::{FileOperation, FileWatch, OpenMode, WatchedFs};
+use klog::unstable::inspect::{DumpOptions, Selection, dump};
+use klog::unstable::io::{FileOperation, FileWatch, OpenMode, WatchedFs};
 use klog::{BackupOptions, Error, ErrorKind, FileSystem, Log, RealFs, TimestampMs};
 
 use crate::support::engine::{Home, fill, scan, t0};

@@ -4,11 +4,11 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::error::{Error, ErrorKind};
-use klog::io::Deadline;
-use klog::log::{Condition, Cursor, CursorOptions, Isolation, Log, WaitKind};
-use klog::service::{Patience, Waiter, next_records_waiting};
-use klog::types::Offset;
+use klog::unstable::service::next_records_waiting;
+use klog::{
+    Condition, Cursor, CursorOptions, Deadline, Error, ErrorKind, Isolation, Log, Offset, Patience,
+    WaitKind, Waiter,
+};
 
 use super::pair::{Pair, followed};
 use crate::support::engine::{Home, NOW, append, append_in_epoch, five, rec, t0};

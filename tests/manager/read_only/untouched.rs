@@ -5,11 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::error::{ErrorKind, Result};
-use klog::format::uuid::Uuid;
-use klog::log::{AppendOptions, Isolation, Log, TxnMarker};
-use klog::manager::{Access, CreateOptions, Manager, ManagerOptions, MissingDir, Pass, Task};
-use klog::types::{LeaderEpoch, Offset, ProducerId, TopicPartition};
+use klog::unstable::format::uuid::Uuid;
+use klog::{
+    Access, AppendOptions, CreateOptions, ErrorKind, Isolation, LeaderEpoch, Log, Manager,
+    ManagerOptions, MissingDir, Offset, Pass, ProducerId, Result, Task, TopicPartition, TxnMarker,
+};
 
 use super::pair::{all, ensure_same, followed};
 use crate::support::engine::{Home, NOW, builder, fill, log, offsets, rec, t0, v2};

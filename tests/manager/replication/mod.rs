@@ -6,7 +6,7 @@ mod replica;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::format::builder::BatchOptions;
+use klog::unstable::format::builder::BatchOptions;
 use klog::{
     AppendOptions, ConfigSet, CreateOptions, CursorOptions, ErrorKind, HighWatermarks, Isolation,
     LeaderEpoch, LeaderEpochRule, Log, Manager, ManagerOptions, MissingDir, Offset, Origin,
@@ -267,7 +267,7 @@ fn stopped_replica() -> SimFs {
 #[test]
 fn a_replica_keeps_its_watermark_until_it_is_released() {
     let fs = stopped_replica();
-    let properties = klog::io::read_file(&fs, "/data/t-0/klog.properties".as_ref())
+    let properties = klog::unstable::io::read_file(&fs, "/data/t-0/klog.properties".as_ref())
         .unwrap()
         .unwrap();
     assert!(
@@ -340,10 +340,10 @@ fn a_replica_stays_one_when_its_properties_are_stated_again() {
             std::path::Path::new("/data/t-0/klog.properties"),
         );
         if is_corrupt {
-            let content = klog::io::read_file(&fs, path).unwrap().unwrap();
-            klog::io::replace_file(&fs, path, &content[1..]).unwrap();
+            let content = klog::unstable::io::read_file(&fs, path).unwrap().unwrap();
+            klog::unstable::io::replace_file(&fs, path, &content[1..]).unwrap();
         } else {
-            klog::io::FileSystem::remove_file(&fs, path).unwrap();
+            klog::FileSystem::remove_file(&fs, path).unwrap();
         }
         let manager = open(&fs);
         if !is_corrupt {

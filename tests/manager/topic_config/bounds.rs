@@ -4,11 +4,10 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::io::Clock;
-use klog::log::{AppendOptions, Log, ProducerStamp};
-use klog::manager::{CleanOptions, Manager, Pass, Roll, WriteBatch};
-use klog::service::Background;
-use klog::types::{ProducerId, TimestampMs};
+use klog::{
+    AppendOptions, Background, CleanOptions, Clock, Log, Manager, Pass, ProducerId, ProducerStamp,
+    Roll, TimestampMs, WriteBatch,
+};
 
 use super::{DAY, Logger, MIB, MINUTE, Machine, eventually, left};
 use crate::support::engine::{NOW, Rec, append, builder, offsets, rec, segments, t0};

@@ -2,10 +2,8 @@
 
 use std::path::Path;
 
-use klog::Application;
-use klog::config::{ConfigSet, Suspension};
-use klog::manager::Pass;
-use klog::types::TimestampMs;
+use klog::unstable::config::Suspension;
+use klog::{Application, ConfigSet, Pass, TimestampMs};
 
 use super::{DAY, KAFKA, Logger, MIB, Machine, eventually, left, overrides};
 use crate::support::engine::{Home, NOW, log, t0};

@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
-use klog::config::ConfigSet;
-use klog::manager::Manager;
 use klog::{Application, ErrorKind, Store, TopicKind};
+use klog::{ConfigSet, Manager};
 
 use super::{KAFKA, MIB, Machine, back_up, warnings};
 use crate::support::engine::t0;

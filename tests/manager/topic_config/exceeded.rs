@@ -1,7 +1,6 @@
 //! Under `klog.defaults=kafka` a stated limit may not hold. A warning then names the cause and the setting.
 
-use klog::io::Clock;
-use klog::types::TimestampMs;
+use klog::{Clock, TimestampMs};
 
 use super::{DAY, KAFKA, Logger, MIB, MINUTE, Machine, left};
 use crate::support::engine::{NOW, offsets, t0};

@@ -3,11 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::ErrorKind;
-use klog::log::WriteDurability;
-use klog::manager::{CreateOptions, Manager, Pass};
-use klog::service::Background;
-use klog::types::{Offset, TopicPartition};
+use klog::{
+    Background, CreateOptions, ErrorKind, Manager, Offset, Pass, TopicPartition, WriteDurability,
+};
 
 use super::{Machine, eventually, left, overrides};
 use crate::support::engine::{fill, log, t0};

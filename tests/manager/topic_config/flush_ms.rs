@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use klog::io::Clock;
-use klog::io::sim::{Fault, OpKind};
-use klog::service::Background;
-use klog::types::Offset;
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{Background, Clock, Offset};
 
 use super::{KAFKA, Machine, eventually, overrides};
 use crate::support::engine::{fill, log, t0};

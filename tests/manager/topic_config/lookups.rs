@@ -1,7 +1,6 @@
 //! A lookup by time finds the first record that the log still has. Kafka's finds nothing if an earlier match was deleted.
 
-use klog::log::{Log, TimeTarget};
-use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::{Log, Offset, TimeTarget, TimestampMs, TopicPartition};
 
 use crate::support::engine::{Home, NOW, append, rec, t0};
 use crate::support::random::Random;

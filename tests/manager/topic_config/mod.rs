@@ -22,12 +22,11 @@ mod yielding;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::{ConfigSet, TopicOverrides};
-use klog::io::{Clock, FileSystem, ManualClock, SimFs, read_file, replace_file};
-use klog::log::{EventKind, Log};
-use klog::manager::{Manager, ManagerOptions, MissingDir};
-use klog::service::{EventOptions, EventStream};
-use klog::types::TimestampMs;
+use klog::unstable::io::{read_file, replace_file};
+use klog::{
+    Clock, ConfigSet, EventKind, EventOptions, EventStream, FileSystem, Log, Manager,
+    ManagerOptions, ManualClock, MissingDir, SimFs, TimestampMs, TopicOverrides,
+};
 
 use crate::support::engine::{NOW, append, log, rec};
 

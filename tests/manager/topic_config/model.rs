@@ -3,8 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use klog::io::Clock;
-use klog::manager::{Manager, Pass};
+use klog::{Clock, Manager, Pass};
 
 use super::{DAY, KAFKA, Machine, left, overrides};
 use crate::support::engine::log;

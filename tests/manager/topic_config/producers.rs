@@ -1,9 +1,8 @@
 //! An idempotent producer expires by the time of its last append.
 
-use klog::BatchBuilder;
-use klog::log::{AppendOptions, Log, ProducerStamp};
-use klog::manager::Task;
-use klog::types::{Offset, ProducerId, TimestampMs};
+use klog::{
+    AppendOptions, BatchBuilder, Log, Offset, ProducerId, ProducerStamp, Task, TimestampMs,
+};
 
 use super::{DAY, KAFKA, Machine, back_up};
 use crate::support::engine::{NOW, t0};

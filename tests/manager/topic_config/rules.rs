@@ -1,9 +1,6 @@
 //! Which limits delete records.
 
-use klog::ErrorKind;
-use klog::io::FileSystem;
-use klog::manager::{CleanOptions, Manager, Pass};
-use klog::types::{Offset, TimestampMs};
+use klog::{CleanOptions, ErrorKind, FileSystem, Manager, Offset, Pass, TimestampMs};
 
 use super::{DAY, Machine, left, overrides, warnings};
 use crate::support::engine::{Home, NOW, log, offsets, t0};

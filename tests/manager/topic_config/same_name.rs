@@ -1,6 +1,6 @@
 //! A log or topic inherits nothing from a deleted one of its name.
 
-use klog::manager::CleanOptions;
+use klog::CleanOptions;
 use klog::{ConfigSet, ErrorKind, TopicPartition};
 
 use super::{DAY, KAFKA, Logger, MINUTE, Machine, warnings};

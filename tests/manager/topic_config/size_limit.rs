@@ -1,6 +1,6 @@
 //! `klog.retention.on.roll`, and the warnings about a size limit that cannot hold.
 
-use klog::log::Log;
+use klog::Log;
 
 use super::{KAFKA, Machine, left, warnings};
 use crate::support::engine::{fill, offsets, t0};

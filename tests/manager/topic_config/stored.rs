@@ -1,8 +1,7 @@
 //! `klog.properties` under crashes, corruption, moves and deletion.
 
-use klog::ErrorKind;
-use klog::io::sim::{Fault, OpKind};
-use klog::manager::{Manager, Pass};
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{ErrorKind, Manager, Pass};
 
 use super::{Machine, left, overrides, warnings};
 use crate::support::engine::{fill, log, t0};

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use klog::log::{Cursor, CursorOptions, Log, WriteDurability};
-use klog::manager::{Access, CleanOptions, Manager, ManagerOptions, OffsetReset, Roll, WriteBatch};
+use klog::{
+    Access, CleanOptions, Cursor, CursorOptions, Log, Manager, ManagerOptions, OffsetReset, Roll,
+    WriteBatch, WriteDurability,
+};
 use klog::{ConfigSet, ErrorKind, Offset, Result};
 
 use super::DAY;

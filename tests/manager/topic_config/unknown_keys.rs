@@ -1,7 +1,6 @@
 //! A properties text loses no key of klog's, to a typing error or to a byte-order mark.
 
-use klog::ErrorKind;
-use klog::config::ConfigSet;
+use klog::{ConfigSet, ErrorKind};
 
 use super::{KAFKA, Logger, Machine, overrides};
 use crate::support::engine::t0;

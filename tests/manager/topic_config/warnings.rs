@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use klog::ErrorKind;
-use klog::log::{EventKind, WriteDurability};
-use klog::manager::{Manager, WriteBatch};
-use klog::service::{EventOptions, EventStream};
-use klog::types::{Offset, TimestampMs};
+use klog::{
+    ErrorKind, EventKind, EventOptions, EventStream, Manager, Offset, TimestampMs, WriteBatch,
+    WriteDurability,
+};
 
 use super::{DAY, Logger, Machine, warnings};
 use crate::support::engine::{NOW, append, fill, log, rec, t0};

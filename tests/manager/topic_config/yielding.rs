@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use klog::ErrorKind;
-use klog::io::Clock;
-use klog::log::{AppendOptions, Log, ProducerStamp, TxnMarker, WriteDurability};
-use klog::manager::Manager;
-use klog::types::ProducerId;
+use klog::{
+    AppendOptions, Clock, ErrorKind, Log, Manager, ProducerId, ProducerStamp, TxnMarker,
+    WriteDurability,
+};
 
 use super::{DAY, Logger, MIB, Machine, left};
 use crate::support::engine::{builder, offsets, rec, t0};

@@ -86,14 +86,15 @@ fn back_up(sim: &Sim) -> bool {
     let fs: Arc<dyn FileSystem> = Arc::new(sim.fs.clone());
     let config = Arc::new(ConfigSet::broker().resolve().unwrap());
     let (_, findings) =
-        klog::backup::copy(&fs, sim.dir.as_ref(), "/backup".as_ref(), &[], &config).unwrap();
+        klog::unstable::backup::copy(&fs, sim.dir.as_ref(), "/backup".as_ref(), &[], &config)
+            .unwrap();
     findings
         .iter()
         .all(|finding| finding.kind != FindingKind::Failed)
 }
 
 fn reports_loss(sim: &Sim, dir: &str) -> bool {
-    let verdict = klog::inspect::verify::verify(&sim.fs, dir.as_ref(), None).unwrap();
+    let verdict = klog::unstable::inspect::verify::verify(&sim.fs, dir.as_ref(), None).unwrap();
     verdict
         .flaws
         .iter()
@@ -232,7 +233,8 @@ fn an_interrupted_update_of_a_recreated_topic_keeps_the_old_logs_and_can_be_repe
     let config = Arc::new(ConfigSet::broker().resolve().unwrap());
     let copies = |disk: &SimFs, from: &str, to: &str| {
         let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
-        let (_, found) = klog::backup::copy(&fs, from.as_ref(), to.as_ref(), &[], &config).unwrap();
+        let (_, found) =
+            klog::unstable::backup::copy(&fs, from.as_ref(), to.as_ref(), &[], &config).unwrap();
         found.iter().all(|found| found.kind != FindingKind::Failed)
     };
     let new = contents(&sim.fs, "/data");

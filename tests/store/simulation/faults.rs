@@ -4,8 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use klog::ErrorKind;
-use klog::io::sim::{Fault, OpKind};
-use klog::store::{Delivery, Nack, SimMishap, Token, admin};
+use klog::store::{Delivery, Nack, SimMishap, Token};
+use klog::unstable::admin;
+use klog::unstable::io::sim::{Fault, OpKind};
 
 use super::Run;
 use super::calls::Call;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use klog::io::OpenMode;
 use klog::store::{Delivery, KeyRange};
+use klog::unstable::io::OpenMode;
 use klog::{FileSystem, Offset, Store};
 
 use super::Run;

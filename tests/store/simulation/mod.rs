@@ -35,8 +35,9 @@ use std::fmt::Debug;
 use std::ops::Range;
 use std::panic::RefUnwindSafe;
 
-use klog::io::Stopwatch;
-use klog::store::{Position, admin};
+use klog::store::Position;
+use klog::unstable::admin;
+use klog::unstable::io::Stopwatch;
 use klog::{Access, BackupOptions, ErrorKind, Offset, SimFs, TopicPartition};
 
 use crate::setup::*;

@@ -2,7 +2,8 @@
 
 use klog::Offset;
 use klog::TopicKind::Queue;
-use klog::store::{Nack, Position, Setting, admin};
+use klog::store::{Nack, Position, Setting};
+use klog::unstable::admin;
 
 use super::Run;
 use super::calls::Call;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use klog::store::admin::Snapshot;
+use klog::unstable::admin::Snapshot;
 use klog::{Manager, Offset, TopicPartition};
 
 use super::model::{DEAD, Finished};

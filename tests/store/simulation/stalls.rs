@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use klog::TopicKind::{self, History, Queue, Table};
-use klog::store::{Delivery, Message, Nack, Setting, SimProcess, Subscription, admin};
+use klog::store::{Delivery, Message, Nack, Setting, SimProcess, Subscription};
+use klog::unstable::admin;
 use klog::{ErrorKind, Patience};
 
 use super::Seeds;

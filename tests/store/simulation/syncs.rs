@@ -1,8 +1,8 @@
 //! The steps that cut the power where the store saves syncs: while workers share one, and after a recovery that skipped some.
 
 use klog::ErrorKind;
-use klog::io::sim::OpKind;
 use klog::store::Token;
+use klog::unstable::io::sim::OpKind;
 use klog::{SimFs, Store};
 
 use super::Run;

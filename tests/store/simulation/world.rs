@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use klog::TopicKind::{History, Queue, Ring, Table};
 use klog::store::{
     Delivery, Message, Setting, SimProcess, Start, StoreOptions, SubscribeOptions, Subscription,
-    admin,
 };
+use klog::unstable::admin;
 use klog::{Access, CursorOptions, Offset, Store, TopicPartition};
 
 use super::key_waits::KeyWait;

@@ -3,13 +3,14 @@
 use super::change::{Done, End, Part, Who, wrong};
 use super::model::{Marker, Model, Stamp, State, Stored};
 use super::{Record, builder_of};
-use klog::ErrorKind;
-use klog::format::batch::increment_sequence;
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::Codec;
-use klog::format::control;
-use klog::log::{AppendOptions, Log, Origin, ProducerStamp, TxnMarker, WriteDurability};
-use klog::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
+use klog::unstable::format::batch::increment_sequence;
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::Codec;
+use klog::unstable::format::control;
+use klog::{
+    AppendOptions, ErrorKind, LeaderEpoch, Log, Offset, Origin, ProducerId, ProducerStamp,
+    TimestampMs, TxnMarker, WriteDurability,
+};
 
 pub(super) fn options(epoch: i32, codec: Codec, durability: WriteDurability) -> AppendOptions {
     AppendOptions {
@@ -328,7 +329,7 @@ pub(super) fn followed(
                 (batch, encoded)
             }
         };
-        klog::format::batch::stamp(&mut encoded, Offset(base), LeaderEpoch(epoch));
+        klog::unstable::format::batch::stamp(&mut encoded, Offset(base), LeaderEpoch(epoch));
         bytes.extend(encoded);
         base = batch.last + 1;
         after.push(batch);

@@ -9,10 +9,8 @@ use super::appends::{
 };
 use super::model::{Doubt, Model};
 use super::{Random, Record, partition};
-use klog::format::codec::Codec;
-use klog::log::{Log, WriteDurability};
-use klog::manager::Manager;
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::format::codec::Codec;
+use klog::{Log, Manager, Offset, TimestampMs, WriteDurability};
 
 /// Whose records they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

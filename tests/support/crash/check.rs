@@ -4,10 +4,8 @@ use std::sync::Arc;
 
 use super::model::{Expected, Known, Model, State, Stored};
 use super::{Random, partition, read_as};
-use klog::format::batch::{Batch, BatchHeader, Next, next_in_memory};
-use klog::log::{Isolation, Log, ReadOptions};
-use klog::manager::Manager;
-use klog::types::Offset;
+use klog::unstable::format::batch::{Batch, BatchHeader, Next, next_in_memory};
+use klog::{Isolation, Log, Manager, Offset, ReadOptions};
 
 /// Where a log that was checked begins and ends, and how many of the batches it has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

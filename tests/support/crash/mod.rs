@@ -18,14 +18,14 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::{ConfigSet, Resolved};
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::Codec;
-use klog::format::record::Header;
-use klog::io::{ManualClock, SimFs};
-use klog::log::{Cursor, CursorOptions, FindingKind, Isolation, Log};
-use klog::manager::{HighWatermarks, Manager, ManagerOptions, MissingDir, OpenCounts};
-use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::Codec;
+use klog::unstable::format::record::Header;
+use klog::unstable::manager::OpenCounts;
+use klog::{
+    ConfigSet, Cursor, CursorOptions, FindingKind, HighWatermarks, Isolation, Log, Manager,
+    ManagerOptions, ManualClock, MissingDir, Offset, Resolved, SimFs, TimestampMs, TopicPartition,
+};
 
 pub(crate) use random::Random;
 
@@ -185,10 +185,10 @@ pub(crate) fn open_with(
     Manager::open(ManagerOptions {
         dirs: vec![DIR.into()],
         missing_dir: MissingDir::Create,
-        access: klog::manager::Access::Own,
+        access: klog::Access::Own,
         config: Arc::clone(config),
         fs: Arc::new(fs.clone()),
-        clock: Arc::clone(clock) as Arc<dyn klog::io::Clock>,
+        clock: Arc::clone(clock) as Arc<dyn klog::Clock>,
         recovery_threads: Some(1),
         broker_epoch: -1,
         high_watermarks,

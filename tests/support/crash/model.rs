@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use super::Record;
-use klog::format::batch::{decrement_sequence, increment_sequence};
-use klog::format::uuid::Uuid;
+use klog::unstable::format::batch::{decrement_sequence, increment_sequence};
+use klog::unstable::format::uuid::Uuid;
 
 /// Whose batch it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

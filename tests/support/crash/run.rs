@@ -5,7 +5,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use klog::io::Stopwatch;
+use klog::unstable::io::Stopwatch;
 
 /// What the environment asks for.
 pub(crate) struct Seeds {

@@ -10,9 +10,9 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::io::{FileSystem, RealFs, sync_name};
+use klog::unstable::io::sync_name;
 use klog::unstable::{inherit_mode, is_null_device, shell_word, was_closed};
+use klog::{Error, ErrorKind, FileSystem, RealFs, Result};
 
 use crate::output::Failure;
 use crate::output::target::Target;

@@ -6,7 +6,7 @@ pub(crate) mod tar;
 use std::io::Write;
 use std::path::PathBuf;
 
-use klog::error::Result;
+use klog::Result;
 use klog::unstable::Summary;
 
 use crate::output::{output_error, terminal};

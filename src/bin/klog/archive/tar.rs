@@ -5,10 +5,9 @@
 use std::io::{BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::io::EntryKind;
-use klog::types::TimestampMs;
+use klog::unstable::io::EntryKind;
 use klog::unstable::{EntryHeader, EntrySink};
+use klog::{Error, ErrorKind, Result, TimestampMs};
 use tar::{Archive, Builder, EntryType, Header};
 
 const BLOCK_BYTES: usize = 512;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use klog::format::names::check_topic;
+use klog::unstable::format::names::check_topic;
 
 use crate::options::values;
 

@@ -1,11 +1,9 @@
 //! Decides from a log's writer history whether the offsets that were pushed still belong to the same records.
 
-use klog::error::Result;
-use klog::format::meta_properties;
-use klog::format::uuid::Uuid;
-use klog::format::writer_history::{WriterHistory, WrittenBy};
-use klog::log::Log;
-use klog::types::Offset;
+use klog::unstable::format::meta_properties;
+use klog::unstable::format::uuid::Uuid;
+use klog::unstable::format::writer_history::{WriterHistory, WrittenBy};
+use klog::{Log, Offset, Result};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Continuity {
@@ -29,7 +27,7 @@ impl Writers {
     /// Starts with an empty history; [`Self::reload`] reads it.
     pub(crate) fn new(log: &Log) -> Result<Self> {
         Ok(Self {
-            creator: klog::manager::stored_log_id(&klog::RealFs, &log.dir())?,
+            creator: klog::unstable::manager::stored_log_id(&klog::RealFs, &log.dir())?,
             may_be_incomplete: log.dir().with_file_name(meta_properties::FILE).exists(),
             history: WriterHistory::default(),
         })

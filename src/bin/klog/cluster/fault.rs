@@ -6,8 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
-use klog::error::{Error, ErrorKind};
-use klog::io::{Clock, SystemClock};
+use klog::{Clock, Error, ErrorKind, SystemClock};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 
 use super::args::ConnectArgs;

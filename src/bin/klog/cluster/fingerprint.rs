@@ -4,10 +4,8 @@ use std::hash::Hasher;
 use std::ops::Range;
 use std::sync::Arc;
 
-use klog::error::Result;
-use klog::format::record::{Header, Record};
-use klog::log::{Cursor, CursorOptions, Isolation, Log};
-use klog::types::Offset;
+use klog::unstable::format::record::{Header, Record};
+use klog::{Cursor, CursorOptions, Isolation, Log, Offset, Result};
 use rdkafka::message::{BorrowedMessage, Message};
 use siphasher::sip::SipHasher13;
 

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use klog::config::parse_properties;
+use klog::unstable::config::parse_properties;
 
 /// Java properties that are translated, or that librdkafka rejects with advice of its own.
 const TRANSLATED: [&str; 5] = [
@@ -176,7 +176,7 @@ pub(super) fn translate(key: &str, value: &str, is_in_java_file: bool) -> Transl
 
 fn read(path: &str) -> Option<Vec<u8>> {
     // Not a pipe, which librdkafka could not read again.
-    klog::io::read_file(&klog::io::RealFs, Path::new(path)).ok()?
+    klog::unstable::io::read_file(&klog::RealFs, Path::new(path)).ok()?
 }
 
 fn is_pem(store: &[u8]) -> bool {

@@ -9,10 +9,8 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::format::uuid::Uuid;
-use klog::io::{FileSystem, RealFs};
-use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::unstable::format::uuid::Uuid;
+use klog::{Error, ErrorKind, FileSystem, Offset, RealFs, Result, TimestampMs, TopicPartition};
 use rdkafka::message::{BorrowedMessage, Message};
 use serde_json::{Value, json};
 

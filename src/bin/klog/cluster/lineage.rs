@@ -1,8 +1,7 @@
 //! Which of the cluster's records belong to a store's log. Unlike a state, this is stored with each transaction.
 
-use klog::error::Result;
-use klog::format::uuid::Uuid;
-use klog::types::Offset;
+use klog::unstable::format::uuid::Uuid;
+use klog::{Offset, Result};
 use serde_json::{Value, json};
 
 use super::ranges::{Counts, Gaps, RangeSet, number};

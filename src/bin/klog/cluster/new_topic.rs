@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use klog::config::{ConfigEntry, ConfigSet, ConfigSource};
-use klog::log::Log;
+use klog::{ConfigEntry, ConfigSet, ConfigSource, Log};
 
 use super::topics::{TopicConfig, is_portable};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use klog::types::Offset;
+use klog::Offset;
 
 /// Local offsets, of which the first `records` are consecutive in the cluster too. The others have no record there.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,12 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use klog::error::Result;
-use klog::format::names::parse_topic_partition;
-use klog::io::RealFs;
-use klog::manager::Manager;
-use klog::types::{Offset, TopicPartition};
+use klog::unstable::format::names::parse_topic_partition;
 use klog::unstable::{Evidence, Extent, lost_segments};
+use klog::{Manager, Offset, RealFs, Result, TopicPartition};
 use serde_json::{Value, json};
 
 use super::continuity::Writers;

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use klog::error::{Error, ErrorKind, Result};
+use klog::{Error, ErrorKind, Result};
 
 const SECRET_KEYS: [&str; 6] = [
     "password",

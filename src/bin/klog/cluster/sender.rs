@@ -6,9 +6,8 @@ use std::ffi::CStr;
 use std::ops::Range;
 use std::time::Duration;
 
-use klog::error::{Error, ErrorKind};
-use klog::format::record::Record;
-use klog::types::{Offset, TopicPartition};
+use klog::unstable::format::record::Record;
+use klog::{Error, ErrorKind, Offset, TopicPartition};
 use parking_lot::Mutex;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};

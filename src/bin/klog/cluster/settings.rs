@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use klog::config::parse_properties;
-use klog::error::{Error, ErrorKind, Result};
+use klog::unstable::config::parse_properties;
+use klog::{Error, ErrorKind, Result};
 use parking_lot::Mutex;
 use rdkafka::config::{FromClientConfigAndContext, RDKafkaLogLevel};
 use rdkafka::consumer::ConsumerContext;

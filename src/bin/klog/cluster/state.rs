@@ -23,13 +23,11 @@ use std::collections::BTreeMap;
 use std::hash::Hasher;
 use std::ops::Range;
 
-use klog::TopicKind;
-use klog::format::names::parse_topic_partition;
-use klog::format::uuid::Uuid;
-use klog::io::{Clock, SystemClock};
-use klog::store::admin::{Declaration, GroupProgress, LogSnapshot, Unfinished};
-use klog::types::{Offset, TimestampMs, TopicPartition};
 use klog::unstable::Identity;
+use klog::unstable::admin::{Declaration, GroupProgress, LogSnapshot, Unfinished};
+use klog::unstable::format::names::parse_topic_partition;
+use klog::unstable::format::uuid::Uuid;
+use klog::{Clock, Offset, SystemClock, TimestampMs, TopicKind, TopicPartition};
 use serde_json::{Value, json};
 use siphasher::sip::SipHasher13;
 

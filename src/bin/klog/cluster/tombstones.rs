@@ -8,11 +8,10 @@ use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use klog::error::ErrorKind;
-use klog::io::{Clock, SystemClock};
-use klog::log::{ControlRecords, CursorOptions, Log};
-use klog::types::{Offset, TimestampMs};
 use klog::unstable::has_kept_tombstones;
+use klog::{
+    Clock, ControlRecords, CursorOptions, ErrorKind, Log, Offset, SystemClock, TimestampMs,
+};
 
 use crate::output::units;
 

@@ -4,11 +4,12 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use klog::error::{Error, Result};
-use klog::inspect::Selection;
-use klog::log::{Finding, FindingKind, Log, TimeTarget};
-use klog::manager::{Adopted, Manager, ManagerOptions};
-use klog::types::{TimestampMs, TopicPartition};
+use klog::unstable::inspect::Selection;
+use klog::unstable::manager::Adopted;
+use klog::{
+    Error, Finding, FindingKind, Log, Manager, ManagerOptions, Result, TimeTarget, TimestampMs,
+    TopicPartition,
+};
 
 use crate::options::args::{BrokerArgs, parse_partition};
 use crate::options::config_args;

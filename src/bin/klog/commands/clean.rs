@@ -4,12 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::process::ExitCode;
 
-use klog::cleaner::filter::Fate;
-use klog::cleaner::stats::Cleaned;
-use klog::error::{Error, ErrorKind, Result};
-use klog::inspect::stat::explain_cleaning;
-use klog::manager::{CleanOptions, CleanedLog, Manager, Pass, Roll};
-use klog::types::Offset;
+use klog::unstable::cleaner::filter::Fate;
+use klog::unstable::cleaner::stats::Cleaned;
+use klog::unstable::inspect::stat::explain_cleaning;
+use klog::{CleanOptions, CleanedLog, Error, ErrorKind, Manager, Offset, Pass, Result, Roll};
 
 use crate::memory;
 use crate::options::args::DirArgs;

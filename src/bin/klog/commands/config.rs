@@ -6,15 +6,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use klog::config::{ConfigEntry, ConfigSet, Purpose, Resolved, Suspension, TopicOverrides};
-use klog::error::{Error, ErrorKind, Result};
-use klog::inspect::Selection;
-use klog::io::{Clock, FileSystem, RealFs, SystemClock};
-use klog::log::Finding;
-use klog::manager::Manager;
-use klog::store::{Setting, TopicOptions, admin};
-use klog::types::TopicPartition;
-use klog::{Patience, Store, TopicKind};
+use klog::store::{Setting, TopicOptions};
+use klog::unstable::admin;
+use klog::unstable::config::{Purpose, Suspension};
+use klog::unstable::inspect::Selection;
+use klog::{
+    Clock, ConfigEntry, ConfigSet, Error, ErrorKind, FileSystem, Finding, Manager, Patience,
+    RealFs, Resolved, Result, Store, SystemClock, TopicKind, TopicOverrides, TopicPartition,
+};
 use serde_json::{Value, json};
 
 use crate::options::args::DirArgs;
@@ -231,7 +230,7 @@ fn partitions_of_topic(args: &TopicConfigArgs) -> Result<Vec<TopicPartition>> {
     let (Some(topic), dir) = (&args.topic, &args.dir.dir) else {
         return Ok(Vec::new());
     };
-    klog::unstable::check_mounted(&klog::io::RealFs, &args.dir.dirs())?;
+    klog::unstable::check_mounted(&klog::RealFs, &args.dir.dirs())?;
     let (mut found, mut hint) = (Vec::new(), "`klog ls` lists the logs".to_owned());
     for partition in select::partitions(&args.dir.dirs())? {
         if *partition.topic == **topic {

@@ -4,8 +4,8 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use klog::backup::{Backup, BackupOptions};
-use klog::error::Result;
+use klog::unstable::backup::Backup;
+use klog::{BackupOptions, Result};
 
 use crate::memory;
 use crate::options::args::ConfigArgs;

@@ -3,10 +3,9 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::log::{CursorOptions, Log};
-use klog::store::{Position, Store, admin};
-use klog::types::{Offset, TimestampMs};
+use klog::store::{Position, Store};
+use klog::unstable::admin;
+use klog::{CursorOptions, Error, ErrorKind, Log, Offset, Result, TimestampMs};
 
 use crate::memory;
 use crate::options::args::{Place, TopicArgs, parse_place};

@@ -1,9 +1,9 @@
 //! `klog delete-topic`.
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::manager::{BrokerTopic, stored_log_id};
-use klog::store::admin::TIMERS_TOPIC;
+use klog::unstable::admin::TIMERS_TOPIC;
+use klog::unstable::manager::{BrokerTopic, stored_log_id};
 use klog::unstable::{home_topic, is_dead_letter_queue};
+use klog::{Error, ErrorKind, Result};
 
 use crate::options::args::DirArgs;
 use crate::output::Exit;
@@ -75,7 +75,7 @@ fn delete_topic(args: &DeleteTopicArgs) -> Exit {
                 topic_with(topic, "--state scheduled")
             ));
         }
-        let line = |info: klog::log::LogInfo, partition| {
+        let line = |info: klog::LogInfo, partition| {
             Ok(format!(
                 "delete-topic {partition} start={} end={} segments={} bytes={}",
                 info.log_start_offset, info.log_end_offset, info.segments, info.bytes

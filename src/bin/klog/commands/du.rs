@@ -6,9 +6,9 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use klog::error::Result;
-use klog::format::names::{DirKind, classify_dir};
-use klog::io::{EntryKind, FileSystem, RealFs};
+use klog::unstable::format::names::{DirKind, classify_dir};
+use klog::unstable::io::EntryKind;
+use klog::{FileSystem, RealFs, Result};
 use serde_json::json;
 
 use crate::output::{Exit, output_error, progress, units};

@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use klog::inspect::{DumpOptions, dump};
-use klog::types::{TimestampMs, TopicPartition};
+use klog::unstable::inspect::{DumpOptions, dump};
+use klog::{TimestampMs, TopicPartition};
 
 use crate::options::args::{DirArgs, parse_partition};
 use crate::options::config_args;

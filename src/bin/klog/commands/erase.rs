@@ -6,15 +6,13 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use klog::error::{Error, Result};
-use klog::format::builder::BatchBuilder;
-use klog::format::names::MAX_NAME_BYTES;
-use klog::io::{FileSystem, RealFs};
-use klog::log::{AppendOptions, Log};
-use klog::manager::{Manager, Pass};
-use klog::store::admin;
+use klog::unstable::admin;
+use klog::unstable::format::builder::BatchBuilder;
+use klog::unstable::format::names::MAX_NAME_BYTES;
 use klog::unstable::{home_topic, is_dead_letter_queue, may_hold_key};
-use klog::{Erased, TopicPartition};
+use klog::{
+    AppendOptions, Erased, Error, FileSystem, Log, Manager, Pass, RealFs, Result, TopicPartition,
+};
 
 use crate::options::args::TopicArgs;
 use crate::options::values;

@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use klog::io::Deadline;
 use klog::store::KeyRange;
-use klog::unstable::{expired_times, key_reader};
-use klog::{Error, ErrorKind, KeyReader, Offset, Table, TableRecord, TopicPartition};
+use klog::unstable::{KeyReader, expired_times, key_reader};
+use klog::{Deadline, Error, ErrorKind, Offset, Table, TableRecord, TopicPartition};
 
 use crate::options::args::{FormatArgs, TopicArgs};
 use crate::options::{config_args, values};
@@ -292,7 +291,10 @@ fn get(args: &GetArgs) -> Exit {
         ));
     }
     let text = args.key.as_deref().unwrap_or_default();
-    let (typed, name) = (klog::log::escape(&text.to_string_lossy()), &args.log.name);
+    let (typed, name) = (
+        klog::unstable::log::escape(&text.to_string_lossy()),
+        &args.log.name,
+    );
     let key = args.decode(text)?;
     let unescaped = unescaped_key(&key).filter(|_| !args.base64);
     let range = args.range()?;

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use klog::error::{Error, ErrorKind};
-use klog::inspect::{LogLine, Selection};
+use klog::unstable::inspect::{LogLine, Selection};
+use klog::{Error, ErrorKind};
 use serde_json::json;
 
 use crate::memory;

@@ -10,8 +10,8 @@ use std::process::ExitCode;
 use clap::{Command, CommandFactory};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
-use klog::error::Error;
-use klog::io::{FileSystem, OpenMode, RealFs, create_dir_all};
+use klog::unstable::io::{OpenMode, create_dir_all};
+use klog::{Error, FileSystem, RealFs};
 
 use super::Args;
 use crate::output::{Exit, Failure, output_error};

@@ -1,7 +1,7 @@
 //! `klog offsets`.
 
-use klog::error::Result;
-use klog::inspect::time_line;
+use klog::Result;
+use klog::unstable::inspect::time_line;
 
 use crate::options::args::TopicArgs;
 use crate::options::values;

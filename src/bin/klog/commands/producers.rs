@@ -1,7 +1,7 @@
 //! `klog producers`.
 
-use klog::inspect::{Selection, print_producers};
-use klog::types::TopicPartition;
+use klog::TopicPartition;
+use klog::unstable::inspect::{Selection, print_producers};
 
 use crate::options::args::{DirArgs, parse_partition};
 use crate::output::Exit;

@@ -1,9 +1,6 @@
 //! `klog recover`.
 
-use klog::TopicPartition;
-use klog::error::Result;
-use klog::log::Finding;
-use klog::manager::Manager;
+use klog::{Finding, Manager, Result, TopicPartition};
 
 use crate::options::args::DirArgs;
 use crate::options::config_args;

@@ -5,12 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use klog::config::Resolved;
-use klog::error::{Error, Result};
-use klog::io::{Clock, FileSystem, RealFs, SystemClock};
-use klog::repair::{self, Cost, Fate, Method, Plan};
-use klog::types::TopicPartition;
+use klog::unstable::repair::{self, Cost, Fate, Method, Plan};
 use klog::unstable::{check_mounted, lost_logs};
+use klog::{Clock, Error, FileSystem, RealFs, Resolved, Result, SystemClock, TopicPartition};
 
 use crate::memory;
 use crate::options::args::DirArgs;

@@ -4,8 +4,8 @@ use std::io::{IsTerminal, Read};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use klog::error::{Error, Result};
 use klog::unstable::{EntryHeader, Receiver, Restore, Summary};
+use klog::{Error, Result};
 
 use crate::archive::tar::read_entries;
 use crate::archive::{print_summary, split_all};

@@ -4,9 +4,8 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use klog::error::Result;
-use klog::inspect::explain_retention;
-use klog::manager::{Manager, Pass, Retained};
+use klog::unstable::inspect::explain_retention;
+use klog::{Manager, Pass, Result, Retained};
 
 use crate::options::args::DirArgs;
 use crate::options::values;

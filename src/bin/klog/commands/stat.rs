@@ -2,9 +2,8 @@
 
 use std::io::Write;
 
-use klog::inspect::stat::{KEYS_ERROR, LogStat, Share};
-use klog::io::{Clock, SystemClock};
-use klog::types::TimestampMs;
+use klog::unstable::inspect::stat::{KEYS_ERROR, LogStat, Share};
+use klog::{Clock, SystemClock, TimestampMs};
 use serde_json::{Value, json};
 
 use crate::memory;

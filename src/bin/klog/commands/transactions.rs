@@ -3,9 +3,8 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use klog::inspect::{open_transactions, print_aborted, print_open, stable_line};
-use klog::io::{Clock, SystemClock};
-use klog::types::{TimestampMs, TopicPartition};
+use klog::unstable::inspect::{open_transactions, print_aborted, print_open, stable_line};
+use klog::{Clock, SystemClock, TimestampMs, TopicPartition};
 
 use crate::memory;
 use crate::options::args::DirArgs;
@@ -118,7 +117,7 @@ fn transactions(args: &TransactionsArgs) -> Exit {
     }
     for (partition, open) in &hanging {
         // The line is pasted into a shell, and a directory can have any name.
-        if klog::format::names::check_topic(&partition.topic).is_ok() {
+        if klog::unstable::format::names::check_topic(&partition.topic).is_ok() {
             eprintln!(
                 "  kafka-transactions.sh --bootstrap-server HOST:PORT abort --topic {} --partition {} --start-offset {}",
                 partition.topic, partition.partition, open.first_offset

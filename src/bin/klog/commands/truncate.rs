@@ -2,12 +2,8 @@
 
 use std::sync::Arc;
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::inspect::open_transactions;
-use klog::io::{Clock, SystemClock};
-use klog::log::Log;
-use klog::manager::Manager;
-use klog::types::Offset;
+use klog::unstable::inspect::open_transactions;
+use klog::{Clock, Error, ErrorKind, Log, Manager, Offset, Result, SystemClock};
 
 use crate::options::args::TopicArgs;
 use crate::output::{Exit, Failure};

@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::path::PathBuf;
 
-use klog::inspect::verify::{Flaw, Verdict};
-use klog::io::RealFs;
+use klog::RealFs;
+use klog::unstable::inspect::verify::{Flaw, Verdict};
 use serde_json::json;
 
 use crate::output::verdict::{code_of, write_flaws};

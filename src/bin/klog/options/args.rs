@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use klog::format::codec::Codec;
-use klog::format::names::parse_topic_partition;
-use klog::types::TopicPartition;
+use klog::TopicPartition;
+use klog::unstable::format::codec::Codec;
+use klog::unstable::format::names::parse_topic_partition;
 
 use super::values;
 use crate::records::{Format, Template};

@@ -3,12 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::config::{ConfigSet, Purpose, Resolved};
-use klog::error::{Error, ErrorKind};
-use klog::io::RealFs;
-use klog::log::{Finding, FindingKind};
-use klog::store::admin;
-use klog::types::TopicPartition;
+use klog::unstable::admin;
+use klog::unstable::config::Purpose;
+use klog::{ConfigSet, Error, ErrorKind, Finding, FindingKind, RealFs, Resolved, TopicPartition};
 
 use super::args::{BrokerArgs, ConfigArgs, DirArgs};
 use super::node::{self, OtherNode, PropertiesFile};

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use klog::config::parse_properties;
-use klog::error::{Error, Result};
-use klog::format::meta_properties;
-use klog::io::{RealFs, read_file};
+use klog::unstable::config::parse_properties;
+use klog::unstable::format::meta_properties;
+use klog::unstable::io::read_file;
+use klog::{Error, RealFs, Result};
 
 /// What to do with the properties of another node.
 #[derive(Clone, Copy, PartialEq, Eq)]

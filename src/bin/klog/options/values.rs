@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
-use klog::io::{Clock, SystemClock};
+use klog::{Clock, SystemClock};
 
 use crate::output::terminal::warn_once;
 use crate::output::units;

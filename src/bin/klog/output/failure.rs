@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use klog::error::{Error, ErrorKind};
+use klog::{Error, ErrorKind};
 
 /// The exit status of a verb, or the failure that ended it.
 pub(crate) type Exit = Result<ExitCode, Failure>;

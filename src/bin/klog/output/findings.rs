@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use klog::log::{Finding, FindingKind};
 use klog::unstable::without_controls;
+use klog::{Finding, FindingKind};
 
 /// The verbs with which the load report starts a statement about a change.
 const VERBS: [(&str, &str); 12] = [
@@ -66,7 +66,7 @@ fn is_routine(finding: &Finding) -> bool {
         |rest: &str| rest.is_empty() || rest.ends_with("unused bytes after the last batch");
     finding.kind == FindingKind::Recovered
         && rest.is_some_and(|(_, rest)| is_intact(rest))
-        && klog::store::admin::is_store(&finding.dir)
+        && klog::unstable::admin::is_store(&finding.dir)
 }
 
 /// As [`tell`], for a command that opened the directory for writing.

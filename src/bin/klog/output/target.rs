@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use klog::error::Error;
-use klog::io::{EntryKind, FileSystem};
+use klog::unstable::io::EntryKind;
+use klog::{Error, FileSystem};
 
 use super::Failure;
 

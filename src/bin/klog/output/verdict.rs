@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use klog::inspect::verify::Verdict;
+use klog::unstable::inspect::verify::Verdict;
 
 pub(crate) fn code_of(verdict: &Verdict) -> ExitCode {
     if verdict.is_damaged() {

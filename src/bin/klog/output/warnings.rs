@@ -3,11 +3,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use klog::error::Result;
-use klog::log::{Event, EventKind, FindingKind};
-use klog::manager::Manager;
-use klog::service::{EventOptions, EventStream};
-use klog::types::TopicPartition;
+use klog::{
+    Event, EventKind, EventOptions, EventStream, FindingKind, Manager, Result, TopicPartition,
+};
 
 /// How many warnings may arise between two calls of [`Warnings::print`]. Further ones are counted.
 const PENDING_MAX: usize = 1024;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use klog::inspect::Selection;
-use klog::log::escape;
 use klog::unstable::has_dead_letters_of;
+use klog::unstable::inspect::Selection;
+use klog::unstable::log::escape;
 use klog::{FindingKind, Manager, Offset, Resolved, Result, TopicPartition};
 
 use crate::memory;

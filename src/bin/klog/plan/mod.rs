@@ -6,10 +6,8 @@ pub(crate) mod upkeep;
 use std::io::Write;
 use std::process::ExitCode;
 
-use klog::config::ConfigSet;
-use klog::error::{Error, ErrorKind, Result};
-use klog::log::Log;
-use klog::manager::{BrokerTopic, Manager};
+use klog::unstable::manager::BrokerTopic;
+use klog::{ConfigSet, Error, ErrorKind, Log, Manager, Result};
 
 use crate::memory;
 use crate::options::args::TopicArgs;
@@ -37,7 +35,7 @@ pub(crate) fn invocation(
 }
 
 pub(crate) fn check_not_internal(topic: &str) -> Result<()> {
-    if topic == klog::store::admin::TIMERS_TOPIC {
+    if topic == klog::unstable::admin::TIMERS_TOPIC {
         let text = format!(
             "{topic} holds a store's scheduled sends; discard them with `klog jobs`, or erase a key from their topic"
         );

@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use klog::config::{OnCorruption, Resolved, Suspension};
-use klog::error::Result;
-use klog::inspect::Selection;
-use klog::io::{Clock, ManualClock, SystemClock};
-use klog::log::{Finding, FindingKind, Log};
-use klog::manager::{Manager, ManagerOptions};
-use klog::types::{TimestampMs, TopicPartition};
+use klog::unstable::config::{OnCorruption, Suspension};
+use klog::unstable::inspect::Selection;
+use klog::{
+    Clock, Finding, FindingKind, Log, Manager, ManagerOptions, ManualClock, Resolved, Result,
+    SystemClock, TimestampMs, TopicPartition,
+};
 
 use crate::memory;
 use crate::options::args::DirArgs;

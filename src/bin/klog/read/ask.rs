@@ -3,9 +3,8 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use klog::error::Result;
-use klog::inspect::{Print, Selection};
-use klog::log::Log;
+use klog::unstable::inspect::{Print, Selection};
+use klog::{Log, Result};
 
 use crate::memory;
 use crate::options::args::ConfigArgs;

@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use klog::error::Result;
-use klog::format::names::{DirKind, classify_dir, parse_topic_partition};
-use klog::io::{EntryKind, FileSystem, RealFs};
+use klog::unstable::format::names::{DirKind, classify_dir, parse_topic_partition};
+use klog::unstable::io::EntryKind;
+use klog::{FileSystem, RealFs, Result};
 
 use crate::output::units;
 

@@ -1,7 +1,6 @@
 //! Predicts whether a topic's retention would delete records as soon as they arrive.
 
-use klog::io::{Clock, SystemClock};
-use klog::types::TimestampMs;
+use klog::{Clock, SystemClock, TimestampMs};
 
 use crate::output::units;
 

@@ -3,12 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::config::Resolved;
-use klog::error::{ErrorKind, Result};
-use klog::inspect::Selection;
-use klog::io::Stopwatch;
-use klog::log::Log;
-use klog::manager::Manager;
+use klog::unstable::inspect::Selection;
+use klog::unstable::io::Stopwatch;
+use klog::{ErrorKind, Log, Manager, Resolved, Result};
 
 use crate::output::tell;
 use crate::output::warnings::{Topics, Warnings};
@@ -97,7 +94,7 @@ impl<'a> Followed<'a> {
     /// Waits until the next refresh.
     pub(crate) fn pause(&self) {
         std::thread::park_timeout(self.pause_min.saturating_sub(self.since_refresh.elapsed()));
-        klog::service::wait_for_owner(self.logs(), PAUSE_MAX);
+        klog::unstable::service::wait_for_owner(self.logs(), PAUSE_MAX);
     }
 
     pub(crate) fn refresh(&mut self) -> Result<()> {

@@ -1,8 +1,7 @@
 //! Compares what the kind of a store's topic promises with the configuration of a topic in Kafka.
 
-use klog::TopicKind;
-use klog::log::Log;
 use klog::unstable::is_dead_letter_queue;
+use klog::{Log, TopicKind};
 
 use crate::output::units;
 

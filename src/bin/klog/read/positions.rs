@@ -28,7 +28,7 @@ pub(crate) fn positions(manager: &Manager, logs: &[Arc<Log>]) -> Result<Vec<Posi
     }
     for log in logs {
         let mut groups = by_log.remove(log.partition()).unwrap_or_default();
-        for group in klog::inspect::holding_groups(log) {
+        for group in klog::unstable::inspect::holding_groups(log) {
             groups.entry(group).or_default();
         }
         let (start, end) = (log.start_offset(), log.end_offset());

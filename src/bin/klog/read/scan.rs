@@ -3,10 +3,8 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use klog::error::Result;
-use klog::format::record::Record;
-use klog::log::{CursorOptions, Log, TimeTarget};
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::format::record::Record;
+use klog::{CursorOptions, Log, Offset, Result, TimeTarget, TimestampMs};
 
 use crate::options::args::Place;
 use crate::output::terminal::warn_once;

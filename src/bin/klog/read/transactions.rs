@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use klog::config::Resolved;
-use klog::error::Result;
-use klog::inspect::{Selection, transactional_ids};
-use klog::types::{ProducerId, TopicPartition};
+use klog::unstable::inspect::{Selection, transactional_ids};
+use klog::{ProducerId, Resolved, Result, TopicPartition};
 
 use crate::{memory, select};
 

@@ -4,8 +4,8 @@
 
 use std::io::Write;
 
-use klog::error::{Error, Result};
-use klog::format::record::Headers;
+use klog::unstable::format::record::Headers;
+use klog::{Error, Result};
 
 /// Null.
 const NULL: &[u8] = b"\\N";

@@ -4,9 +4,9 @@ use std::io::{Result, Write};
 
 use base64::engine::general_purpose::STANDARD;
 use base64::write::EncoderWriter;
-use klog::format::batch::BatchHeader;
-use klog::format::codec::Codec;
-use klog::format::record::Record;
+use klog::unstable::format::batch::BatchHeader;
+use klog::unstable::format::codec::Codec;
+use klog::unstable::format::record::Record;
 
 use super::escape::{hex_digits, plain_len, printable_len};
 use super::write_number;

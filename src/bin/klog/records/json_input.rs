@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use klog::error::{Error, Result};
-use klog::format::codec::Codec;
-use klog::types::LeaderEpoch;
+use klog::unstable::format::codec::Codec;
+use klog::{Error, LeaderEpoch, Result};
 
 use super::Incoming;
 use super::escape::OwnHeaders;

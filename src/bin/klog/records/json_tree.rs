@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use klog::error::{Error, Result};
+use klog::{Error, Result};
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 /// A kept value takes up to about 100 bytes, and as few as 2 in the line. This many are enough for 300,000 headers.

@@ -1,6 +1,6 @@
 //! Line endings, byte-order marks and encodings of the input of `klog append`.
 
-use klog::error::{Error, Result};
+use klog::{Error, Result};
 
 use super::{BOM, Template};
 use crate::output::terminal::warn_once;

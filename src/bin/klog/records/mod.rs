@@ -12,11 +12,10 @@ mod text;
 
 use std::io::Write;
 
-use klog::error::{Error, Result};
-use klog::format::batch::BatchHeader;
-use klog::format::codec::Codec;
-use klog::format::record::{Header, Record};
-use klog::types::{LeaderEpoch, TopicPartition};
+use klog::unstable::format::batch::BatchHeader;
+use klog::unstable::format::codec::Codec;
+use klog::unstable::format::record::{Header, Record};
+use klog::{Error, LeaderEpoch, Result, TopicPartition};
 
 pub(crate) use template::Template;
 

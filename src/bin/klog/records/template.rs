@@ -2,9 +2,8 @@
 
 use std::io::Write;
 
-use klog::error::{Error, Result};
-use klog::format::record::Record;
-use klog::types::TopicPartition;
+use klog::unstable::format::record::Record;
+use klog::{Error, Result, TopicPartition};
 
 use super::{BOM, Incoming, escape, number, write_number};
 

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use klog::error::{Error, Result};
-use klog::format::record::Record;
+use klog::unstable::format::record::Record;
+use klog::{Error, Result};
 
 use super::{Incoming, escape, number, write_number};
 

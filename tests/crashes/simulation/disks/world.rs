@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::io::sim::{Fault, OpKind};
-use klog::io::{FileOperation, FileWatch, WatchedFs};
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::unstable::io::{FileOperation, FileWatch, WatchedFs};
 use klog::{
     ConfigSet, CursorOptions, ErrorKind, FileSystem, Log, Manager, ManagerOptions, ManualClock,
     Offset, SimFs, TimestampMs, TopicPartition,
@@ -313,7 +313,8 @@ impl World {
         }
         let failed = self.manager.failed_logs();
         if let Some(failed) = failed.iter().find(|log| {
-            log.role == klog::manager::Role::Current && log.error.kind() == ErrorKind::DuplicateLog
+            log.role == klog::unstable::manager::Role::Current
+                && log.error.kind() == ErrorKind::DuplicateLog
         }) {
             return Err(failed.error.to_string());
         }

@@ -1,6 +1,6 @@
 //! Limits that are added to a directory with data.
 
-use klog::format::codec::Codec::Gzip;
+use klog::unstable::format::codec::Codec::Gzip;
 
 use super::super::script::Mode::{Defaults, FewFiles, FullSize, Keys, Logs, OneDir};
 use super::super::script::Op::{Consumer, Limit, Stream, Write};

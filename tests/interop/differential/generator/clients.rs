@@ -1,6 +1,6 @@
 //! What clients append, good and bad.
 
-use klog::format::codec::Codec;
+use klog::unstable::format::codec::Codec;
 
 use super::super::batches::{self, Spec, at, patched, with_more_records, with_records};
 use super::super::op::{Append, Op, Origin, What};

@@ -1,6 +1,6 @@
 //! What coordinators, Raft leaders and followers append.
 
-use klog::format::codec::Codec;
+use klog::unstable::format::codec::Codec;
 
 use super::super::batches::{self, Spec};
 use super::super::op::{Op, Origin, What};

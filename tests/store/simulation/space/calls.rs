@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use klog::store::{Delivery, JobFilter, JobInfo, JobState, Message, Nack, Topic, When, admin};
+use klog::store::{Delivery, JobFilter, JobInfo, JobState, Message, Nack, Topic, When};
+use klog::unstable::admin;
 use klog::{ErrorKind, Offset, Patience};
 
 use super::shape::{Bound, Call, Data, NAME_BYTES, Reading};

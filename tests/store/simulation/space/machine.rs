@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use klog::io::Volume;
 use klog::store::{SimProcess, StoreOptions};
+use klog::unstable::io::Volume;
 use klog::{ErrorKind, Store};
 
 use super::shape::{Bound, Neighbour};

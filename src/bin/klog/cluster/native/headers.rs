@@ -4,7 +4,7 @@
 use std::ffi::CStr;
 use std::ptr;
 
-use klog::format::record::Header;
+use klog::unstable::format::record::Header;
 use rdkafka::bindings as c;
 use rdkafka::error::RDKafkaErrorCode as Code;
 use rdkafka::message::BorrowedMessage;

@@ -6,7 +6,7 @@ use std::io::{BufRead, Cursor, ErrorKind, Read, Result};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-use klog::io::{Clock, SystemClock};
+use klog::{Clock, SystemClock};
 
 use crate::signals;
 

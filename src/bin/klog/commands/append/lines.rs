@@ -2,9 +2,8 @@
 
 use std::io::{BufRead, Read};
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::io::{Clock, SystemClock};
 use klog::partition_for_key;
+use klog::{Clock, Error, ErrorKind, Result, SystemClock};
 
 use super::input::Input;
 use super::input_error;

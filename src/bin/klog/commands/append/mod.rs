@@ -13,11 +13,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::log::{FindingKind, Log};
-use klog::manager::{CreateOptions, Manager};
-use klog::store::{Store, admin};
-use klog::types::TopicPartition;
+use klog::store::Store;
+use klog::unstable::admin;
+use klog::{CreateOptions, Error, ErrorKind, FindingKind, Log, Manager, Result, TopicPartition};
 
 use crate::options::config_args;
 use crate::output::warnings::{Topics, Warnings};
@@ -156,7 +154,7 @@ fn to_logs(
     }
     let mut options = memory::manager_options(&args.log.dir.dir, config);
     if args.create {
-        options.missing_dir = klog::manager::MissingDir::Create;
+        options.missing_dir = klog::MissingDir::Create;
     }
     let manager = Manager::open_for(options, partitions)?;
     let mut findings = manager.report().to_vec();

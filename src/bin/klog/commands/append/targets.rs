@@ -1,10 +1,8 @@
 //! Resolves the name on the command line of `klog append` to partitions.
 
-use klog::config::Resolved;
-use klog::error::{Error, ErrorKind, Result};
-use klog::inspect::Selection;
-use klog::manager::BrokerTopic;
-use klog::types::TopicPartition;
+use klog::unstable::inspect::Selection;
+use klog::unstable::manager::BrokerTopic;
+use klog::{Error, ErrorKind, Resolved, Result, TopicPartition};
 
 use super::args::AppendArgs;
 use crate::output::Failure;

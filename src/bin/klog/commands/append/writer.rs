@@ -3,15 +3,15 @@
 use std::io::Read;
 use std::sync::Arc;
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::format::batch::{Next, PREFIX_AND_MAGIC_BYTES, next_in_file};
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::Codec;
-use klog::io::{Clock, SystemClock};
-use klog::log::{AppendOptions, AppendResult, Log, Origin};
-use klog::manager::{Manager, Pass};
-use klog::store::{Message, Store, Topic, admin};
-use klog::types::{LeaderEpoch, Offset, TimestampMs};
+use klog::store::{Message, Store, Topic};
+use klog::unstable::admin;
+use klog::unstable::format::batch::{Next, PREFIX_AND_MAGIC_BYTES, next_in_file};
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::Codec;
+use klog::{
+    AppendOptions, AppendResult, Clock, Error, ErrorKind, LeaderEpoch, Log, Manager, Offset,
+    Origin, Pass, Result, SystemClock, TimestampMs,
+};
 
 use super::args::AppendArgs;
 use super::input_error;

@@ -1,6 +1,6 @@
 //! The arguments and help of `klog cat`.
 
-use klog::log::{CursorOptions, Isolation};
+use klog::{CursorOptions, Isolation};
 
 use crate::memory;
 use crate::options::args::{FormatArgs, Place, TopicArgs, parse_place};

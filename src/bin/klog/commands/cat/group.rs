@@ -4,15 +4,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::config::Resolved;
-use klog::error::{Error, Result};
-use klog::inspect::{Selection, holding_groups};
-use klog::io::Stopwatch;
-use klog::log::escape;
 use klog::store::TopicOptions;
-use klog::types::TopicPartition;
+use klog::unstable::inspect::{Selection, holding_groups};
+use klog::unstable::io::Stopwatch;
+use klog::unstable::log::escape;
 use klog::unstable::{check_not_paused, is_dead_letter_queue};
-use klog::{Cursor, CursorOptions, Log, Manager, Offset, OffsetReset, TopicKind, WriteDurability};
+use klog::{
+    Cursor, CursorOptions, Error, Log, Manager, Offset, OffsetReset, Resolved, Result, TopicKind,
+    TopicPartition, WriteDurability,
+};
 
 use super::args::CatArgs;
 use crate::options::args::Place;

@@ -9,15 +9,15 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::format::batches::Batches;
-use klog::format::record::Record;
-use klog::log::{Cursor, FirstBatch, Isolation, Log, ReadOptions};
-use klog::types::Offset;
+use klog::unstable::format::batches::Batches;
+use klog::unstable::format::record::Record;
 use klog::unstable::{
     check_can_commit, expired_times, is_dead_letter_queue, without_records_below,
 };
-use klog::{Manager, WriteDurability};
+use klog::{
+    Cursor, Error, ErrorKind, FirstBatch, Isolation, Log, Manager, Offset, ReadOptions, Result,
+    WriteDurability,
+};
 
 use crate::options::args::Place;
 use crate::options::config_args;
@@ -69,7 +69,7 @@ fn cat(args: &CatArgs) -> Exit {
     if args.skip_corrupt {
         // A reader accepts the loss only for itself.
         let broker = &mut Arc::make_mut(&mut config).broker;
-        broker.state_on_corruption(klog::config::OnCorruption::Salvage);
+        broker.state_on_corruption(klog::unstable::config::OnCorruption::Salvage);
     }
     memory::allow_batches(args.max_batch_bytes);
     let filter = Filter::new(args).map_err(Failure::Usage)?;

@@ -6,14 +6,13 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use klog::Manager;
-use klog::error::Result;
-use klog::format::record::Record;
-use klog::io::{Clock, SystemClock};
-use klog::log::{ControlRecords, CursorOptions, Isolation, Log};
-use klog::store::admin;
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::admin;
+use klog::unstable::format::record::Record;
 use klog::unstable::start_of_tail;
+use klog::{
+    Clock, ControlRecords, CursorOptions, Isolation, Log, Manager, Offset, Result, SystemClock,
+    TimestampMs,
+};
 
 use super::args::CatArgs;
 use crate::options::args::Place;

@@ -4,12 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::inspect::holding_groups;
-use klog::log::{FindingKind, escape};
-use klog::manager::Manager;
-use klog::types::TopicPartition;
+use klog::unstable::inspect::holding_groups;
+use klog::unstable::log::escape;
 use klog::unstable::{backlog_start, has_dead_letters_of};
+use klog::{Error, ErrorKind, FindingKind, Manager, Result, TopicPartition};
 
 use super::scenario::Scenario;
 use super::store::{Route, Step, place, store};
@@ -226,7 +224,8 @@ fn plan(
                     "warning: {place}: offset {asked} is outside the log, so {offset} is used"
                 ));
             }
-            let compacted = klog::inspect::compacted_below(&klog::RealFs, &log).map_err(at)?;
+            let compacted =
+                klog::unstable::inspect::compacted_below(&klog::RealFs, &log).map_err(at)?;
             if offset < compacted && old.is_none_or(|old| offset <= old) {
                 let place = place(&group, &partition);
                 notes.push(format!("warning: {place}: compaction has removed finished records below offset {compacted}, so only the others are replayed"));

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog::inspect::holding_groups;
-use klog::log::escape;
 use klog::unstable::has_dead_letters_of;
+use klog::unstable::inspect::holding_groups;
+use klog::unstable::log::escape;
 use klog::{GroupOffset, Manager};
 
 /// Warns once per group and topic about the partitions in which a group of `klog.retention.groups` has no committed offset.

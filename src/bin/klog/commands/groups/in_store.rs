@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
-use klog::inspect::holding_groups;
-use klog::log::escape;
-use klog::store::{Position, TopicStatus, admin};
+use klog::store::{Position, TopicStatus};
+use klog::unstable::admin;
+use klog::unstable::inspect::holding_groups;
+use klog::unstable::log::escape;
 use klog::unstable::{dead_letters, requeued_count};
 use klog::{ErrorKind, Manager, Offset, Result, Store, TopicKind};
 

@@ -4,8 +4,8 @@ use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
-use klog::log::escape;
 use klog::store::GroupStatus;
+use klog::unstable::log::escape;
 use klog::{Error, Patience, Result};
 
 use super::{GroupsArgs, write_columns};

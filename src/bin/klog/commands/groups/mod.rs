@@ -10,9 +10,9 @@ mod store;
 
 use std::io::Write;
 
-use klog::GroupOffset;
-use klog::inspect::Selection;
-use klog::log::{FindingKind, escape};
+use klog::unstable::inspect::Selection;
+use klog::unstable::log::escape;
+use klog::{FindingKind, GroupOffset};
 use serde_json::json;
 
 use crate::memory;

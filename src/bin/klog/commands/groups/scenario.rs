@@ -2,10 +2,7 @@
 
 use std::path::PathBuf;
 
-use klog::error::{Error, Result};
-use klog::io::{Clock, SystemClock};
-use klog::log::Log;
-use klog::types::Offset;
+use klog::{Clock, Error, Log, Offset, Result, SystemClock};
 
 use crate::options::args::Place;
 use crate::options::values;

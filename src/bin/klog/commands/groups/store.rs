@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::format::meta_properties;
-use klog::inspect::group_file;
-use klog::io::{FileSystem, Holder, RealFs};
-use klog::{CursorOptions, Log, Manager, Offset, OffsetReset, TopicPartition, WriteDurability};
+use klog::unstable::format::meta_properties;
+use klog::unstable::inspect::group_file;
+use klog::unstable::io::Holder;
+use klog::{
+    CursorOptions, Error, ErrorKind, FileSystem, Log, Manager, Offset, OffsetReset, RealFs, Result,
+    TopicPartition, WriteDurability,
+};
 
 use crate::select;
 
@@ -96,7 +98,7 @@ impl Route {
             .map(|step| &step.group)
             .collect();
         for step in steps {
-            if klog::inspect::has_consumer(&RealFs, &step.log, &step.group)? {
+            if klog::unstable::inspect::has_consumer(&RealFs, &step.log, &step.group)? {
                 let holder = group_file(&step.log, &step.group).map(|path| Holder::clause(&path));
                 let text = format!(
                     "{} has a running consumer; stop it first{}",

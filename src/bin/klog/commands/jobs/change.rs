@@ -133,7 +133,7 @@ fn check_rename(args: &JobsArgs, topic: &TopicStatus, group: &GroupStatus) -> Re
     let Some(name) = &args.rename else {
         return Ok(());
     };
-    klog::format::names::check_topic(name)?;
+    klog::unstable::format::names::check_topic(name)?;
     if topic.groups.iter().any(|other| other.name == *name) {
         eprintln!(
             "klog: warning: {} has a group {name}, so --apply fails unless it completes an interrupted rename",

@@ -6,9 +6,9 @@ use std::process::ExitCode;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use klog::log::escape;
 use klog::store::{JobFilter, JobInfo, JobState, TopicStatus};
 use klog::unstable::is_job_id;
+use klog::unstable::log::escape;
 use klog::{Patience, Result};
 use serde_json::{Value, json};
 

@@ -3,10 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use klog::error::Result;
-use klog::io::{Clock, SystemClock};
-use klog::log::Log;
-use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::{Clock, Log, Offset, Result, SystemClock, TimestampMs, TopicPartition};
 use rdkafka::message::Message;
 use siphasher::sip128::SipHasher13;
 

@@ -6,13 +6,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::format::batch::set_base_timestamp;
-use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::format::codec::Codec;
-use klog::log::{AppendOptions, Log, Origin};
-use klog::types::{LeaderEpoch, Offset, TimestampMs};
+use klog::unstable::format::batch::set_base_timestamp;
+use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
+use klog::unstable::format::codec::Codec;
 use klog::unstable::{Layout, is_dead_letter_queue, restored_letter_header};
+use klog::{
+    AppendOptions, Error, ErrorKind, LeaderEpoch, Log, Offset, Origin, Result, TimestampMs,
+};
 use rdkafka::message::{BorrowedMessage, Message, Timestamp};
 
 use super::args::PullArgs;

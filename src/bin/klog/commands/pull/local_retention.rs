@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use klog::error::Result;
-use klog::log::Log;
-use klog::manager::Manager;
-use klog::types::TimestampMs;
+use klog::{Log, Manager, Result, TimestampMs};
 
 use super::args::PullArgs;
 use crate::output::terminal::warn_once;

@@ -14,13 +14,13 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::config::{ConfigSet, Purpose};
-use klog::error::{Error, ErrorKind, Result};
-use klog::format::meta_properties;
-use klog::format::uuid::Uuid;
-use klog::log::Log;
-use klog::manager::{CreateOptions, Manager, MissingDir};
-use klog::types::{Offset, TopicPartition};
+use klog::unstable::config::Purpose;
+use klog::unstable::format::meta_properties;
+use klog::unstable::format::uuid::Uuid;
+use klog::{
+    ConfigSet, CreateOptions, Error, ErrorKind, Log, Manager, MissingDir, Offset, Result,
+    TopicPartition,
+};
 use rdkafka::admin::ConfigSource;
 use rdkafka::consumer::Consumer;
 use rdkafka::message::Message;
@@ -98,7 +98,7 @@ fn pull(args: &PullArgs) -> Exit {
     let mut pulled: Vec<_> = held.collect();
     let destination = store::Destination::of(&options.dirs, &pulled)?;
     if args.may_restore() && destination.may_become_store() {
-        klog::store::admin::Restore::lift_limit(&mut options);
+        klog::unstable::admin::Restore::lift_limit(&mut options);
     } else {
         pulled.retain(|log| args.topics.iter().any(|topic| **topic == *log.topic));
     }

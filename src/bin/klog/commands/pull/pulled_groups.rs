@@ -1,8 +1,7 @@
 //! `klog pull --groups`: commits the offsets of the cluster's consumer groups locally. A copy has the cluster's offsets, so
 //! they need no translation.
 
-use klog::WriteDurability;
-use klog::manager::Manager;
+use klog::{Manager, WriteDurability};
 use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaError;
 

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use klog::format::names::parse_topic_partition;
-use klog::types::{Offset, TopicPartition};
+use klog::unstable::format::names::parse_topic_partition;
+use klog::{Offset, TopicPartition};
 
 use crate::cluster::args::{ConnectArgs, name};
 use crate::options::values;

@@ -6,9 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
-use klog::error::Error;
-use klog::manager::Manager;
-use klog::types::{Offset, TopicPartition};
+use klog::{Error, Manager, Offset, TopicPartition};
 use rdkafka::Offset as Remote;
 use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::error::RDKafkaErrorCode as Code;

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use klog::error::{ErrorKind, Result};
 use klog::{CursorOptions, Log, Manager, OffsetReset, TopicKind, TopicPartition, WriteDurability};
+use klog::{ErrorKind, Result};
 
 use super::stream::Stream;
 use crate::output::terminal::warn_once;
@@ -85,7 +85,10 @@ impl<'a> LocalGroup<'a> {
 }
 
 fn warn_unless_kept(log: &Log, group: &str) {
-    let (topic, mut groups) = (&log.partition().topic, klog::inspect::holding_groups(log));
+    let (topic, mut groups) = (
+        &log.partition().topic,
+        klog::unstable::inspect::holding_groups(log),
+    );
     let config = log.config();
     let warn = |kind: TopicKind, limit: &str| {
         warn_once(

@@ -22,14 +22,13 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::config::{ConfigSet, Purpose};
-use klog::error::{Error, ErrorKind, Result};
-use klog::inspect::Selection;
-use klog::io::{Clock, FileSystem, RealFs, SystemClock};
-use klog::log::Log;
-use klog::manager::Manager;
-use klog::store::admin::{Restore, TIMERS_TOPIC};
-use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::unstable::admin::{Restore, TIMERS_TOPIC};
+use klog::unstable::config::Purpose;
+use klog::unstable::inspect::Selection;
+use klog::{
+    Clock, ConfigSet, Error, ErrorKind, FileSystem, Log, Manager, Offset, RealFs, Result,
+    SystemClock, TimestampMs, TopicPartition,
+};
 
 use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome, exit_code, fatal, with_retries};

@@ -6,11 +6,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use klog::error::{Error, ErrorKind};
-use klog::format::codec::Codec;
-use klog::format::record::Record;
-use klog::log::Log;
-use klog::types::{Offset, TopicPartition};
+use klog::unstable::format::codec::Codec;
+use klog::unstable::format::record::Record;
+use klog::{Error, ErrorKind, Log, Offset, TopicPartition};
 
 use crate::cluster::fingerprint::{Fingerprint, committed_cursor};
 use crate::cluster::sender::Refusal;

@@ -1,8 +1,7 @@
 //! Finds where each log continues, from the progress topic.
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::types::Offset;
 use klog::unstable::{Evidence, describe_losses, lost_segments};
+use klog::{Error, ErrorKind, Offset, Result};
 
 use super::args::Loss;
 use super::stream::Stream;

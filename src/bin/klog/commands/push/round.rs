@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use klog::TopicKind;
-use klog::types::{Offset, TimestampMs};
+use klog::{Offset, TimestampMs, TopicKind};
 
 use super::Pusher;
 use super::args::Loss;

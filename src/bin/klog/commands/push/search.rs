@@ -4,10 +4,7 @@ use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::ops::Range;
 
-use klog::TopicKind;
-use klog::error::{ErrorKind, Result};
-use klog::log::TimeTarget;
-use klog::types::{Offset, TimestampMs};
+use klog::{ErrorKind, Offset, Result, TimeTarget, TimestampMs, TopicKind};
 use rdkafka::Offset as Remote;
 use rdkafka::consumer::Consumer;
 
@@ -95,7 +92,7 @@ fn find(
         .zip(alike.remote.iter().next())
         .is_some_and(|(lineage, first)| lineage.gaps.known_from <= first.start)
         && stream.log.config().kind() != Some(TopicKind::Table)
-        && wanted.offset >= klog::inspect::compacted_below(&klog::RealFs, &stream.log)?;
+        && wanted.offset >= klog::unstable::inspect::compacted_below(&klog::RealFs, &stream.log)?;
     let from_end = alike.remote_count().saturating_sub(alike.later + 1);
     let index = if is_exact {
         alike.earlier.max(from_end)
@@ -119,7 +116,7 @@ pub(super) fn search_kept(
     // Further identical records may be lost ones, or earlier ones that the log has deleted.
     let has_all = log.start_offset() == Offset::ZERO
         && start <= floor
-        && klog::inspect::compacted_below(&klog::RealFs, log)? <= Offset::ZERO;
+        && klog::unstable::inspect::compacted_below(&klog::RealFs, log)? <= Offset::ZERO;
     let is_certain = has_all || alike.remote_count() == alike.earlier + 1;
     Ok(alike.nth(alike.earlier).filter(|_| is_certain))
 }

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::error::{Error, ErrorKind};
-use klog::log::Log;
+use klog::{Error, ErrorKind, Log};
 
 use super::args::Loss;
 use super::refusal::Suspect;
@@ -178,7 +177,7 @@ impl Pusher<'_> {
                     was_woken = false;
                 } else {
                     let waited = Stopwatch::start();
-                    klog::service::wait_for_owner(
+                    klog::unstable::service::wait_for_owner(
                         session.streams.iter().map(|stream| &stream.log),
                         POLL,
                     );

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use klog::TopicKind;
-use klog::error::{Error, Result};
-use klog::io::RealFs;
 use klog::unstable::{StoreFile, store_file_of};
+use klog::{Error, RealFs, Result, TopicKind};
 
 use super::Pusher;
 use super::args::Loss;

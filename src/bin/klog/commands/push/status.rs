@@ -4,8 +4,7 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use klog::error::{Error, ErrorKind};
-use klog::types::TopicPartition;
+use klog::{Error, ErrorKind, TopicPartition};
 use serde_json::json;
 
 use super::Pusher;

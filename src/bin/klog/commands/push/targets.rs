@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::types::{Offset, TimestampMs, TopicPartition};
 use klog::unstable::{home_topic, is_dead_letter_queue};
+use klog::{Error, ErrorKind, Offset, Result, TimestampMs, TopicPartition};
 use rdkafka::consumer::Consumer;
 
 use super::Pusher;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use klog::inspect::stat::{LogStat, SegmentRun, Share, Timeline, wider};
+use klog::unstable::inspect::stat::{LogStat, SegmentRun, Share, Timeline, wider};
 
 use super::plot::{Axis, Bar, Plot};
 use super::scale;

@@ -3,12 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klog::GroupOffset;
-use klog::config::Resolved;
-use klog::error::Result;
-use klog::inspect::{OpenTransaction, Selection, open_transactions};
-use klog::log::Log;
-use klog::types::{Offset, ProducerId, TimestampMs, TopicPartition};
+use klog::unstable::inspect::{OpenTransaction, Selection, open_transactions};
+use klog::{GroupOffset, Log, Offset, ProducerId, Resolved, Result, TimestampMs, TopicPartition};
 
 use super::gather::ROWS_MAX;
 use super::html::{Table, cell, section};

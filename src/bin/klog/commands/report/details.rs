@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use klog::inspect::stat::{KEYS_ERROR, LogStat};
-use klog::types::TimestampMs;
+use klog::TimestampMs;
+use klog::unstable::inspect::stat::{KEYS_ERROR, LogStat};
 
 use super::gather::Gathered;
 use super::html::Text;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use klog::inspect::stat::{Cleaning, Deleting, LogStat, Share, Timeline};
+use klog::unstable::inspect::stat::{Cleaning, Deleting, LogStat, Share, Timeline};
 
 /// So many topics have a bar.
 pub(crate) const TOPICS_MAX: usize = 30;

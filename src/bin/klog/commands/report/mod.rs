@@ -17,8 +17,7 @@ mod store;
 
 use std::path::PathBuf;
 
-use klog::io::{Clock, SystemClock};
-use klog::types::TimestampMs;
+use klog::{Clock, SystemClock, TimestampMs};
 
 use crate::memory;
 use crate::options::args::DirArgs;

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::Path;
 
-use klog::error::Error;
+use klog::Error;
 
 use crate::output::Failure;
 use crate::output::target::Target;

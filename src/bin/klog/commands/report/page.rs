@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use klog::inspect::verify::Verdict;
-use klog::inspect::{FileUse, Taken};
-use klog::log::{Finding, FindingKind};
-use klog::types::TimestampMs;
+use klog::unstable::inspect::verify::Verdict;
+use klog::unstable::inspect::{FileUse, Taken};
+use klog::{Finding, FindingKind, TimestampMs};
 
 use super::clients::Clients;
 use super::gather::Gathered;

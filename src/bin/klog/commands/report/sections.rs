@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use klog::inspect::stat::{Cleaning, Deleting};
-use klog::inspect::{FileUse, Taken};
-use klog::log::{Finding, FindingKind};
-use klog::types::TimestampMs;
+use klog::unstable::inspect::stat::{Cleaning, Deleting};
+use klog::unstable::inspect::{FileUse, Taken};
+use klog::{Finding, FindingKind, TimestampMs};
 
 use super::gather::{DETAILS_MAX, Gathered, Group, ROWS_MAX, TOPICS_MAX};
 use super::html::{Table, Text, bar, cell};
@@ -167,7 +166,7 @@ pub(crate) fn codecs(gathered: &Gathered) -> String {
 
 /// By codec.
 pub(crate) fn codec_table(
-    codecs: &BTreeMap<&'static str, klog::inspect::stat::Share>,
+    codecs: &BTreeMap<&'static str, klog::unstable::inspect::stat::Share>,
     total: u64,
 ) -> String {
     let mut table = Table::new(&[

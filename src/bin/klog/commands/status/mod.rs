@@ -8,13 +8,13 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use klog::inspect::stat::explain_cleaning;
-use klog::inspect::{self, Selection};
-use klog::io::{Clock, FileSystem, Holder, RealFs, SystemClock, free_bytes};
-use klog::log::escape;
 use klog::store::{GroupStatus, Status, TopicStatus};
 use klog::unstable::has_dead_letters_of;
-use klog::{FindingKind, Log, Manager, Result};
+use klog::unstable::inspect::stat::explain_cleaning;
+use klog::unstable::inspect::{self, Selection};
+use klog::unstable::io::{Holder, free_bytes};
+use klog::unstable::log::escape;
+use klog::{Clock, FileSystem, FindingKind, Log, Manager, RealFs, Result, SystemClock};
 use serde_json::{Value, json};
 
 use crate::attention::Attention;
@@ -224,7 +224,7 @@ fn directory(dir: &Path, limit: Option<u64>) -> Result<Section> {
             " of klog.dir.max.bytes={limit}; at most {} is left for appends",
             units::bytes(counted.append_bytes)
         ),
-        None if klog::store::admin::is_store(dir) => "; the store has no size limit".to_owned(),
+        None if klog::unstable::admin::is_store(dir) => "; the store has no size limit".to_owned(),
         None => "; the directory has no size limit".to_owned(),
     };
     let mut lines = vec![

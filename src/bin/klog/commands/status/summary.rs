@@ -3,9 +3,10 @@
 use std::io::Write;
 use std::path::Path;
 
-use klog::io::{Holder, free_bytes};
-use klog::log::escape;
-use klog::store::{GroupStatus, Status, TopicStatus, admin};
+use klog::store::{GroupStatus, Status, TopicStatus};
+use klog::unstable::admin;
+use klog::unstable::io::{Holder, free_bytes};
+use klog::unstable::log::escape;
 
 use crate::attention::Attention;
 use crate::output::{units, write_columns};

@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use klog::error::ErrorKind;
-use klog::log::Log;
-use klog::store::admin::{Restore, timer_topic};
-use klog::types::{Offset, TimestampMs, TopicPartition};
 use klog::unstable::Layout;
+use klog::unstable::admin::{Restore, timer_topic};
 use klog::unstable::{Evidence, lost_segments};
+use klog::{ErrorKind, Log, Offset, TimestampMs, TopicPartition};
 use rdkafka::message::Message;
 
 use super::plan::LogPlan;

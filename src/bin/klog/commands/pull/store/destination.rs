@@ -2,11 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use klog::error::{Error, Result};
-use klog::format::partition_metadata;
-use klog::io::RealFs;
-use klog::store::admin::{Restore, is_store};
-use klog::types::TopicPartition;
+use klog::unstable::admin::{Restore, is_store};
+use klog::unstable::format::partition_metadata;
+use klog::{Error, RealFs, Result, TopicPartition};
 
 use crate::select::{OFFSETS_TOPIC, exists};
 

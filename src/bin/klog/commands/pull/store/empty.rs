@@ -3,10 +3,8 @@
 
 use std::sync::Arc;
 
-use klog::error::Result;
-use klog::manager::Manager;
-use klog::store::admin::{GroupProgress, Restore};
-use klog::types::TopicPartition;
+use klog::unstable::admin::{GroupProgress, Restore};
+use klog::{Manager, Result, TopicPartition};
 
 use super::survey::target_of;
 use super::take_over::Restored;

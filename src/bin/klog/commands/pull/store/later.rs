@@ -7,10 +7,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use klog::error::Result;
-use klog::format::builder::BatchBuilder;
-use klog::log::{AppendOptions, Log};
-use klog::types::Offset;
+use klog::unstable::format::builder::BatchBuilder;
+use klog::{AppendOptions, Log, Offset, Result};
 use rdkafka::message::Message;
 
 use super::copy::await_end;

@@ -14,13 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::io::RealFs;
-use klog::log::Log;
-use klog::manager::Manager;
-use klog::store::admin::{GroupProgress, Restore};
-use klog::types::TopicPartition;
+use klog::unstable::admin::{GroupProgress, Restore};
 use klog::unstable::{Layout, prepare_topic};
+use klog::{Error, ErrorKind, Log, Manager, RealFs, Result, TopicPartition};
 
 use super::{Puller, pulled_groups};
 use crate::cluster::client::Client;

@@ -3,10 +3,9 @@
 use std::ops::Range;
 
 use clap::ValueEnum;
-use klog::TopicKind;
-use klog::format::codec::Codec;
-use klog::store::admin::{GroupProgress, TIMERS_TOPIC};
-use klog::types::{Offset, TopicPartition};
+use klog::unstable::admin::{GroupProgress, TIMERS_TOPIC};
+use klog::unstable::format::codec::Codec;
+use klog::{Offset, TopicKind, TopicPartition};
 
 use super::later::Rivals;
 use super::survey::{Observed, Verdict, target_of};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::log::{Log, escape};
 use klog::unstable::home_topic;
+use klog::unstable::log::escape;
+use klog::{Error, ErrorKind, Log, Result};
 
 use super::later::LaterKeys;
 use super::plan::LogPlan;

@@ -3,12 +3,9 @@
 use std::hash::Hasher;
 use std::path::Path;
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::format::names::parse_topic_partition;
-use klog::io::RealFs;
-use klog::manager::Manager;
-use klog::types::Offset;
+use klog::unstable::format::names::parse_topic_partition;
 use klog::unstable::{Identity, StoreFile, identify, store_file_of};
+use klog::{Error, ErrorKind, Manager, Offset, RealFs, Result};
 use siphasher::sip::SipHasher13;
 
 use crate::cluster::continuity::Writers;

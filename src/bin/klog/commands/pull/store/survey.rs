@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use klog::format::uuid::Uuid;
-use klog::store::admin::TIMERS_TOPIC;
-use klog::types::{Offset, TopicPartition};
+use klog::unstable::admin::TIMERS_TOPIC;
+use klog::unstable::format::uuid::Uuid;
 use klog::unstable::home_topic;
+use klog::{Offset, TopicPartition};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::message::Message;
 

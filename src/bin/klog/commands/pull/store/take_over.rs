@@ -5,11 +5,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::error::Result;
-use klog::io::{Clock, SystemClock};
-use klog::log::Log;
-use klog::types::{Offset, TopicPartition};
 use klog::unstable::Identity;
+use klog::{Clock, Log, Offset, Result, SystemClock, TopicPartition};
 
 use crate::cluster::client::Client;
 use crate::cluster::continuity::Writers;

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use klog::error::{Error, ErrorKind};
 use klog::unstable::StoreFile;
+use klog::{Error, ErrorKind};
 
 use crate::cluster::ledger::Ledger;
 use crate::cluster::state::identity_of;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CString;
 
-use klog::types::TopicPartition;
+use klog::TopicPartition;
 use rdkafka::Offset as Remote;
 use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::error::KafkaError;

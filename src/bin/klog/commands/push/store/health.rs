@@ -5,10 +5,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use klog::io::{Clock, RealFs, SystemClock};
-use klog::log::TimeTarget;
-use klog::store::admin::{LogSnapshot, Snapshot, TIMERS_TOPIC};
-use klog::types::{TimestampMs, TopicPartition};
+use klog::unstable::admin::{LogSnapshot, Snapshot, TIMERS_TOPIC};
+use klog::{Clock, RealFs, SystemClock, TimeTarget, TimestampMs, TopicPartition};
 use rdkafka::message::Message;
 
 use super::trim;

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 
-use klog::error::Result;
-use klog::log::escape;
-use klog::store::admin::{TIMERS_TOPIC, finished_ahead};
 use klog::store::{JobFilter, JobInfo};
-use klog::types::TopicPartition;
+use klog::unstable::admin::{TIMERS_TOPIC, finished_ahead};
+use klog::unstable::log::escape;
+use klog::{Result, TopicPartition};
 
 use crate::commands::push::Pusher;
 use crate::output::terminal::topic_with;

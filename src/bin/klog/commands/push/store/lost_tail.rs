@@ -6,8 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use klog::TopicKind;
-use klog::types::Offset;
+use klog::{Offset, TopicKind};
 use rdkafka::message::Message;
 
 use crate::cluster::client::Client;

@@ -17,11 +17,9 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use klog::error::{Error, ErrorKind};
-use klog::io::RealFs;
-use klog::store::admin::{GroupProgress, LogSnapshot, Snapshot};
-use klog::types::{Offset, TimestampMs, TopicPartition};
 use klog::unstable::Identity;
+use klog::unstable::admin::{GroupProgress, LogSnapshot, Snapshot};
+use klog::{Error, ErrorKind, Offset, RealFs, TimestampMs, TopicPartition};
 
 use super::Pusher;
 use super::args::Loss;

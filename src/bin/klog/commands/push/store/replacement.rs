@@ -6,15 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::format::uuid::Uuid;
-use klog::io::RealFs;
-use klog::log::Log;
-use klog::store::admin::TIMERS_TOPIC;
-use klog::types::{Offset, TopicPartition};
+use klog::unstable::admin::TIMERS_TOPIC;
+use klog::unstable::format::uuid::Uuid;
 use klog::unstable::{
     Evidence, Extent, Shortfall, describe_losses, is_dead_letter_queue, lost_segments, shortfall,
 };
+use klog::{Error, ErrorKind, Log, Offset, RealFs, Result, TopicPartition};
 
 use super::scope::topics_of;
 use crate::cluster::fault::{Fault, Outcome};

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use klog::error::{Error, ErrorKind};
-use klog::store::admin::TIMERS_TOPIC;
-use klog::types::TopicPartition;
+use klog::unstable::admin::TIMERS_TOPIC;
+use klog::{Error, ErrorKind, TopicPartition};
 
 use super::replacement::Baseline;
 use crate::cluster::state::State;

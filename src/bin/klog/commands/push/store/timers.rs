@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use klog::log::Log;
-use klog::types::TopicPartition;
 use klog::unstable::is_dead_letter_queue;
+use klog::{Log, TopicPartition};
 
 use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome};

@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use klog::TopicKind;
-use klog::error::Result;
-use klog::store::admin::LogSnapshot;
-use klog::types::Offset;
+use klog::unstable::admin::LogSnapshot;
+use klog::{Offset, Result, TopicKind};
 
 use super::Stream;
 use crate::cluster::fault::Outcome;
@@ -282,7 +280,7 @@ impl Stream {
         let Some(topics) = topics.filter(|topics| !topics.is_empty()) else {
             return false;
         };
-        let topic = key.and_then(klog::store::admin::timer_topic);
+        let topic = key.and_then(klog::unstable::admin::timer_topic);
         topics.iter().all(|name| Some(&**name) != topic)
     }
 }

@@ -7,11 +7,11 @@ mod send;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::inspect::open_transactions;
-use klog::io::{Clock, SystemClock};
-use klog::log::{CursorOptions, Log, RecordSlice};
-use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::unstable::inspect::open_transactions;
+use klog::{
+    Clock, CursorOptions, Error, ErrorKind, Log, Offset, RecordSlice, Result, SystemClock,
+    TimestampMs, TopicPartition,
+};
 
 use super::args::PushArgs;
 use super::refusal::Suspect;

@@ -1,8 +1,6 @@
 //! Decides whether a log continues from its progress, and where it resumes if not.
 
-use klog::error::{Error, ErrorKind, Result};
-use klog::log::{ControlRecords, CursorOptions};
-use klog::types::{Offset, TopicPartition};
+use klog::{ControlRecords, CursorOptions, Error, ErrorKind, Offset, Result, TopicPartition};
 
 use super::{Stream, identify};
 use crate::cluster::continuity::Continuity;
@@ -184,7 +182,7 @@ impl Stream {
     /// Starts a log for which the cluster has no progress.
     pub(crate) fn begin(&mut self, resume_at: &ResumeAt) -> Result<()> {
         self.move_to(self.progress.next);
-        self.gaps_known_below = klog::inspect::compacted_below(&klog::RealFs, &self.log)?;
+        self.gaps_known_below = klog::unstable::inspect::compacted_below(&klog::RealFs, &self.log)?;
         let (name, start) = (self.log.partition(), self.progress.next);
         if let Some(offset) = self.named_in(resume_at) {
             let why = "the cluster has no progress for it".to_owned();
@@ -215,7 +213,7 @@ impl Stream {
             return Err(Error::new(ErrorKind::LogEndMismatch, text));
         }
         self.move_to(start.max(offset));
-        self.gaps_known_below = klog::inspect::compacted_below(&klog::RealFs, &self.log)?;
+        self.gaps_known_below = klog::unstable::inspect::compacted_below(&klog::RealFs, &self.log)?;
         let first_unsent = match mismatch.remedy {
             Remedy::Start(_) => start,
             Remedy::At(first) => first,

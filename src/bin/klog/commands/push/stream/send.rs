@@ -2,9 +2,8 @@
 
 use std::ops::Range;
 
-use klog::error::{Error, ErrorKind};
-use klog::format::record::Record;
-use klog::types::{Offset, TimestampMs};
+use klog::unstable::format::record::Record;
+use klog::{Error, ErrorKind, Offset, TimestampMs};
 
 use super::{Stream, identify};
 use crate::cluster::fault::Outcome;
@@ -173,7 +172,7 @@ impl Stream {
         if gap.start < self.gaps_known_below {
             return true;
         }
-        let compacted = match klog::inspect::compacted_below(&klog::RealFs, &self.log) {
+        let compacted = match klog::unstable::inspect::compacted_below(&klog::RealFs, &self.log) {
             Ok(compacted) if gap.start >= compacted => return true,
             Ok(compacted) => compacted,
             Err(e) => {
