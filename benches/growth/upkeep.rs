@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::unstable::backup::copy;
 use klog::unstable::format::builder::BatchBuilder;
 use klog::{
     AppendOptions, ConfigSet, CreateOptions, FileSystem, Manager, ManagerOptions, Pass, RealFs,
     Resolved, Task, TimestampMs, TopicPartition,
 };
+use klog_test_support::copying::copy;
 
 use super::curve::{Asked, Curve};
 use super::{Sizes, fresh, timed};

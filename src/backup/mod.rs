@@ -69,16 +69,6 @@ pub struct Copied {
     pub bytes_copied: u64,
 }
 
-/// What to do when the target holds another log of the same name, or records that the source lacks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum OnConflict {
-    /// Leave that log unchanged and report a failure.
-    Refuse,
-    /// Replace it, unless the source is corrupt.
-    Overwrite,
-}
-
 /// What a backup may destroy in its target. By default it only follows the source's retention and compaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -126,40 +116,12 @@ impl Backup {
     }
 }
 
-/// Copies the logs of `source`, or those named, into `target`, which is created if necessary. Logs that `target` holds are
-/// brought up to date; others in it are left alone. Without names, a broker's metadata is copied too.
-///
-/// The backup is complete only if no finding is [`FindingKind::Failed`]: one failed log does not stop the others.
-pub fn copy(
-    fs: &Arc<dyn FileSystem>,
-    source: &Path,
-    target: &Path,
-    only: &[TopicPartition],
-    config: &Arc<Resolved>,
-) -> Result<(Vec<Copied>, Vec<Finding>)> {
-    copy_with(fs, source, target, only, config, OnConflict::Refuse)
-}
-
-/// As [`copy`], with a choice for conflicts.
-pub fn copy_with(
-    fs: &Arc<dyn FileSystem>,
-    source: &Path,
-    target: &Path,
-    only: &[TopicPartition],
-    config: &Arc<Resolved>,
-    on_conflict: OnConflict,
-) -> Result<(Vec<Copied>, Vec<Finding>)> {
-    let options = BackupOptions {
-        overwrite: on_conflict == OnConflict::Overwrite,
-        ..BackupOptions::default()
-    };
-    let done = Selection::in_dir(source, only).copy(fs, &[target.to_owned()], config, options)?;
-    Ok((done.copied, done.findings))
-}
-
 impl Selection {
-    /// As [`copy`], for the selected logs. Directories and `targets` are paired in order. If a log has moved, its copy
-    /// follows it. With fewer or more targets than directories, it stays in the target that holds it.
+    /// Copies the selected logs into `targets`, which are created if necessary. Logs that a target holds are brought up to date; others
+    /// in it are left alone. If no log is named, a broker's metadata is copied too. One failed log does not stop the others.
+    ///
+    /// Directories and `targets` are paired in order. If a log has moved, its copy follows it. With fewer or more targets than
+    /// directories, it stays in the target that holds it.
     pub fn copy(
         &self,
         fs: &Arc<dyn FileSystem>,

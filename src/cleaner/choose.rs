@@ -208,19 +208,6 @@ impl Cleanable {
     }
 }
 
-/// Returns the index of the candidate with the largest dirty ratio. The first one wins a tie.
-#[must_use]
-pub fn filthiest(candidates: &[Cleanable]) -> Option<usize> {
-    let mut best: Option<(usize, f64)> = None;
-    for (i, candidate) in candidates.iter().enumerate() {
-        let ratio = candidate.ratio();
-        if best.is_none_or(|(_, largest)| ratio > largest) {
-            best = Some((i, ratio));
-        }
-    }
-    best.map(|(i, _)| i)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -354,21 +341,5 @@ mod tests {
             (found.first_uncleanable, found.cleanable_bytes),
             (Offset(1), 70)
         );
-    }
-
-    #[test]
-    fn the_first_log_with_the_largest_dirty_ratio_is_chosen() {
-        let of = |clean_bytes, cleanable_bytes, delay_ms| Cleanable {
-            first_dirty: Offset(0),
-            first_uncleanable: Offset(9),
-            clean_bytes,
-            cleanable_bytes,
-            delay_ms,
-        };
-        assert_eq!(
-            filthiest(&[of(5, 5, 9), of(1, 9, 0), of(10, 90, 0)]),
-            Some(1)
-        );
-        assert_eq!(filthiest(&[]), None);
     }
 }

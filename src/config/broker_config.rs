@@ -24,7 +24,7 @@ const MIN_MAP_BYTES: i64 = 1_048_576;
 #[expect(clippy::struct_excessive_bools, reason = "each is a key of its own")]
 pub struct BrokerConfig {
     /// `log.dirs`, else `log.dir`, in this order; `None` if neither was given, so that whoever opens the directories
-    /// names them, or takes [`Self::log_dirs_or_default`] as a broker does.
+    /// names them.
     pub log_dirs: Option<Vec<PathBuf>>,
     /// `cordoned.log.dirs`.
     pub cordoned_log_dirs: CordonedDirs,
@@ -225,14 +225,6 @@ impl BrokerConfig {
         self.dir_max_bytes = None;
         self.uses_stored_limit = false;
         self.stores_limit = false;
-    }
-
-    /// The directories of a broker that was configured so: [`Self::log_dirs`], else Kafka's default.
-    #[must_use]
-    pub fn log_dirs_or_default(&self) -> Vec<PathBuf> {
-        self.log_dirs
-            .clone()
-            .unwrap_or_else(|| paths(Values::default().read(&keys::LOG_DIR)))
     }
 
     /// Whether no new log is to be put into a directory (manager.md 3.3). Paths count from the working directory.

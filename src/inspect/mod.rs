@@ -36,7 +36,6 @@ pub use state_lines::{
 };
 pub use transactions::{OpenTransaction, open_transactions, transactional_ids};
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -44,14 +43,12 @@ use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{self, Offsets};
 use crate::io::{
-    Clock, EntryKind, FileLock, FileSystem, ManualClock, OverlayFs, PooledFs, SMALL_FILE_BYTES_MAX,
+    Clock, EntryKind, FileLock, FileSystem, OverlayFs, PooledFs, SMALL_FILE_BYTES_MAX,
     default_max_open, read_parsed,
 };
 use crate::log::{Custody, Finding, FindingKind, Log};
-use crate::manager::{
-    CleanOptions, CleanedLog, FailedLog, Manager, ManagerOptions, Pass, Retained, check_restored,
-};
-use crate::types::{TimestampMs, TopicPartition};
+use crate::manager::{FailedLog, Manager, ManagerOptions, check_restored};
+use crate::types::TopicPartition;
 
 /// How often a directory is looked at whose files go away meanwhile.
 const LOOKS_MAX: usize = 5;
@@ -181,16 +178,6 @@ pub fn narrowed(
     Selection::in_dir(dir, only).narrow(base)
 }
 
-/// Opens logs of `dir` read-only, or all if none is named. They continue after corrupt ranges, which reads report.
-pub fn open_for_reading(
-    base: &Arc<dyn FileSystem>,
-    dir: &Path,
-    only: &[TopicPartition],
-    config: &Resolved,
-) -> Result<Manager> {
-    Selection::in_dir(dir, only).open(base, config)
-}
-
 /// The options for a manager that inspects, copies or repairs logs. `config` may be that of the program that owns them, but
 /// this manager runs no retention on its own.
 pub(crate) fn load_options(dirs: Vec<PathBuf>, config: &Resolved) -> ManagerOptions {
@@ -203,93 +190,6 @@ pub(crate) fn load_options(dirs: Vec<PathBuf>, config: &Resolved) -> ManagerOpti
 /// What goes beneath an overlay: that keeps every file that it has seen, which may be more than a process has descriptors.
 pub(crate) fn pooled(base: &Arc<dyn FileSystem>) -> Arc<dyn FileSystem> {
     Arc::new(PooledFs::new(Arc::clone(base), default_max_open()))
-}
-
-/// Asks a log of a directory, as a load would leave it; and what loading found of it. Nothing is written, no lock is taken.
-pub fn ask_log<T>(
-    base: &Arc<dyn FileSystem>,
-    dir: &Path,
-    partition: &TopicPartition,
-    config: &Arc<Resolved>,
-    ask: impl FnOnce(&Log) -> Result<T>,
-) -> Result<(T, Vec<Finding>)> {
-    // At time 0 no producer expires.
-    let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(TimestampMs(0)));
-    let look = Look::at(base, &clock, dir, Some(partition), config)?;
-    let answer = ask(&*look.manager.log(partition)?)?;
-    let mut findings = look.findings();
-    findings.retain(|finding| finding.partition.as_ref().is_none_or(|p| p == partition));
-    Ok((answer, findings))
-}
-
-/// What each log answered.
-pub type Answers<T> = Vec<(TopicPartition, T)>;
-
-/// Asks every log of a directory, as [`ask_log`] asks one; in the order of their names.
-pub fn ask_logs<T>(
-    base: &Arc<dyn FileSystem>,
-    dir: &Path,
-    config: &Arc<Resolved>,
-    ask: impl Fn(&Log) -> Result<T>,
-) -> Result<(Answers<T>, Vec<Finding>)> {
-    let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(TimestampMs(0)));
-    let look = Look::at(base, &clock, dir, None, config)?;
-    let mut answers = Vec::new();
-    for log in look.manager.logs() {
-        answers.push((log.partition().clone(), ask(&log)?));
-    }
-    Ok((answers, look.findings()))
-}
-
-/// What retention would take of each managed log of a directory at a time, or of one log; and what loading found. Nothing is
-/// written, no lock is taken.
-pub fn dry_retain(
-    base: &Arc<dyn FileSystem>,
-    dir: &Path,
-    only: Option<&TopicPartition>,
-    config: &Arc<Resolved>,
-    now: TimestampMs,
-) -> Result<(Vec<Retained>, Vec<Finding>)> {
-    let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(now));
-    let look = Look::at(base, &clock, dir, only, config)?;
-    let done = match only {
-        Some(partition) => vec![
-            look.manager
-                .retain(&look.manager.log(partition)?, Pass::Apply)?,
-        ],
-        None => look.manager.retain_all(Pass::Apply)?,
-    };
-    Ok((done, look.findings()))
-}
-
-/// What a pass of the cleaner would do to each managed log of a directory that is dirty enough, or to one log; and what loading
-/// found. Nothing is written, no lock is taken.
-pub fn dry_clean(
-    base: &Arc<dyn FileSystem>,
-    dir: &Path,
-    only: Option<&TopicPartition>,
-    config: &Arc<Resolved>,
-    now: TimestampMs,
-    options: &CleanOptions<'_>,
-) -> Result<(Vec<CleanedLog>, Vec<Finding>)> {
-    let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(now));
-    let look = Look::at(base, &clock, dir, only, config)?;
-    let options = CleanOptions {
-        pass: Some(Pass::DryRun),
-        ..*options
-    };
-    let mut done = Vec::new();
-    if let Some(partition) = only {
-        done.extend(look.manager.clean_one(partition, &options)?);
-    } else {
-        // Nothing changes by a pass: each log has one.
-        let mut seen = BTreeSet::new();
-        while let Some(pass) = look.manager.clean_filthiest(&options, &seen)? {
-            seen.insert(pass.partition.clone());
-            done.push(pass);
-        }
-    }
-    Ok((done, look.findings()))
 }
 
 /// Whether a log could not be loaded because its files are gone.

@@ -30,10 +30,8 @@ impl Selection {
         Self { dirs, only }
     }
 
-    pub(crate) fn in_dir<'a>(
-        dir: &Path,
-        only: impl IntoIterator<Item = &'a TopicPartition>,
-    ) -> Self {
+    /// The named logs of one directory, or all if none is named.
+    pub fn in_dir<'a>(dir: &Path, only: impl IntoIterator<Item = &'a TopicPartition>) -> Self {
         Self::new(vec![dir.to_owned()], only.into_iter().cloned().collect())
     }
 

@@ -150,23 +150,9 @@ pub struct Cost {
     pub notes: Vec<String>,
 }
 
-/// Returns what repairing `dir` by truncation would do. Writes nothing.
-pub fn plan(base: &Arc<dyn FileSystem>, dir: &Path, config: &Arc<Resolved>) -> Result<Plan> {
-    Ok(plan_with(base, dir, config, Method::Truncate)?.0)
-}
-
-/// As [`plan`] for either method, with the cost for each log that has corrupt batches.
-pub fn plan_with(
-    base: &Arc<dyn FileSystem>,
-    dir: &Path,
-    config: &Arc<Resolved>,
-    method: Method,
-) -> Result<(Plan, Vec<Cost>)> {
-    plan_logs(base, dir, &[], config, method)
-}
-
-/// As [`plan_with`], for `only` these logs of `dir`, or for all if none is named.
-pub fn plan_logs(
+/// Returns what repairing `only` these logs of `dir`, or all if none is named, would do, and the cost for each log that has corrupt
+/// batches. Writes nothing.
+pub fn plan(
     base: &Arc<dyn FileSystem>,
     dir: &Path,
     only: &[TopicPartition],
@@ -223,29 +209,9 @@ fn dry_run(
     Ok((plan, costs, scratch))
 }
 
-/// Repairs `dir`. What is cut goes into `quarantine`, which must not be there yet and lies outside of it.
+/// Carries out the [`plan`]. No file of another log changes. The old bytes are saved in `quarantine`, which must not exist yet and must
+/// be outside `dir`.
 pub fn apply(
-    fs: &Arc<dyn FileSystem>,
-    dir: &Path,
-    config: &Arc<Resolved>,
-    quarantine: &Path,
-) -> Result<Repaired> {
-    Ok(apply_with(fs, dir, config, quarantine, Method::Truncate)?.0)
-}
-
-/// As [`apply`] for either method, with the costs of [`plan_with`].
-pub fn apply_with(
-    fs: &Arc<dyn FileSystem>,
-    dir: &Path,
-    config: &Arc<Resolved>,
-    quarantine: &Path,
-    method: Method,
-) -> Result<(Repaired, Vec<Cost>)> {
-    apply_logs(fs, dir, &[], config, quarantine, method)
-}
-
-/// As [`apply_with`], for `only` these logs of `dir`, or for all if none is named. No file of another log changes.
-pub fn apply_logs(
     fs: &Arc<dyn FileSystem>,
     dir: &Path,
     only: &[TopicPartition],

@@ -406,17 +406,6 @@ impl Segment {
         Ok(Some((batch, if wanted >= HEADER_BYTES { read } else { 0 })))
     }
 
-    /// Finds the whole batches from `first` on that end at or before the position `limit` and before any corrupt range.
-    /// Returns the position and the offset after the last one, or `None` if even `first` ends after `limit`.
-    pub fn end_of_batches(
-        &self,
-        first: &BatchPosition,
-        limit: u64,
-    ) -> Result<Option<(u64, Offset)>> {
-        let run = self.run_from(first, limit, Extent::unlimited(self.size_bytes()), None)?;
-        Ok((run.batches > 0).then_some((run.end, run.next_offset)))
-    }
-
     /// Returns the run of valid batches that starts with `first` and ends at or before the position `upto`. `first` must come from
     /// [`Self::locate`]. If the caller has already read these bytes, it passes them in `held`, from the start of `first` on.
     #[inline]

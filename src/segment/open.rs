@@ -353,13 +353,9 @@ impl Segment {
 
     /// Checks the end of the log (tests/spec/hard-cases.md HC12). From the last index entry on, every batch must have a valid CRC,
     /// offsets must increase, and the last batch must end at the end of the file. The inner error describes the first violation.
-    pub fn check_tail(self: &Arc<Self>) -> Result<std::result::Result<(), String>> {
-        self.check_tail_against(Offset::NONE)
-    }
-
-    /// As [`Self::check_tail`]. `recovery_point` is an offset at which a batch is known to end, or -1. It can reveal a corrupt base
-    /// offset in the last batch.
-    pub(crate) fn check_tail_against(
+    ///
+    /// `recovery_point` is an offset at which a batch is known to end, or -1. It can reveal a corrupt base offset in the last batch.
+    pub(crate) fn check_tail(
         &self,
         recovery_point: Offset,
     ) -> Result<std::result::Result<(), String>> {

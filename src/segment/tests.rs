@@ -435,7 +435,11 @@ fn hc12_bytes_after_the_last_batch_are_detected() {
         );
         let segment = Segment::open(&fs, &dir, Offset(0), OPTIONS, TimestampMs(0)).unwrap();
         segment.rebuild_indexes().unwrap();
-        assert_eq!(segment.check_tail().unwrap().is_ok(), is_valid, "{tail}");
+        assert_eq!(
+            segment.check_tail(Offset::NONE).unwrap().is_ok(),
+            is_valid,
+            "{tail}"
+        );
     }
 }
 

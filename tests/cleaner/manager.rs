@@ -320,7 +320,7 @@ fn readers_of_a_segment_that_is_replaced_read_on() {
     let rest = cursor.next_records(100).unwrap();
     assert!(rest.iter().all(|record| record.offset > Offset(0)));
     assert_eq!(keys(&log).len(), 9);
-    log.remove_retired_by(TimestampMs(i64::MAX)).unwrap();
+    log.remove_retired(TimestampMs(i64::MAX)).unwrap();
     assert_eq!(home.retired_files(), [""; 0]);
     assert_eq!(keys(&log).len(), 9);
 }

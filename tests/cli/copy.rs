@@ -175,7 +175,7 @@ fn a_copy_beside_an_owner_who_appends_rolls_and_cleans_opens_clean_and_holds_a_p
                 i += 1;
                 if i.is_multiple_of(400) {
                     let _ = manager.clean(&log, &CleanOptions::default()).unwrap();
-                    log.remove_retired_by(klog::TimestampMs(i64::MAX)).unwrap();
+                    log.remove_retired(klog::TimestampMs(i64::MAX)).unwrap();
                 }
             }
         });

@@ -3,7 +3,7 @@
 use std::fs;
 use std::sync::Arc;
 
-use klog::unstable::backup::copy;
+use crate::support::copying::copy;
 use klog::{FileSystem, RealFs};
 
 use crate::brokers::assert_prints;

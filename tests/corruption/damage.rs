@@ -8,9 +8,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::support::copying::copy;
 use klog::store::{Message, Setting, StoreOptions};
-use klog::unstable::backup::copy;
-use klog::unstable::repair::{Method, apply_with};
+use klog::unstable::repair::{Method, apply};
 use klog::{
     CursorOptions, FileSystem, FindingKind, Log, Manager, Offset, Patience, RealFs, Store, Task,
     TimeTarget, TimestampMs, TopicKind, WriteDurability,
@@ -210,7 +210,15 @@ fn real_fs() -> Arc<dyn FileSystem> {
 
 pub(crate) fn repair(home: &Home, method: Method) {
     let quarantine = home.dir.with_extension("quarantine");
-    apply_with(&real_fs(), &home.dir, &home.config(), &quarantine, method).unwrap();
+    apply(
+        &real_fs(),
+        &home.dir,
+        &[],
+        &home.config(),
+        &quarantine,
+        method,
+    )
+    .unwrap();
 }
 
 /// The offsets whose batches are still in the segments of `dir` as they are in those of `healthy`.

@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::unstable::backup::copy;
+use crate::support::copying::copy;
 use klog::unstable::format::batches::Batches;
 use klog::unstable::format::decoder::RecordDecoder;
-use klog::unstable::inspect::{open_for_reading, verify::verify};
-use klog::unstable::repair::{Method, apply_with};
+use klog::unstable::inspect::{Selection, verify::verify};
+use klog::unstable::repair::{Method, apply};
 use klog::{
     Access, CleanOptions, CursorOptions, Error, FileSystem, FindingKind, Log, Manager, Offset,
     ReadOptions,
@@ -151,7 +151,7 @@ impl Trial {
             "{findings:?}"
         );
         let copied = by_cursor(&only_log(
-            &open_for_reading(&fs, backup, &[], &config).unwrap(),
+            &Selection::in_dir(backup, &[]).open(&fs, &config).unwrap(),
         ));
         assert_eq!(
             (copied.offsets, copied.errors.len()),
@@ -164,7 +164,7 @@ impl Trial {
         ] {
             let disk = disk.copy();
             let (done, costs) =
-                apply_with(&disk.fs(), dir, &config, Path::new("/q"), method).unwrap();
+                apply(&disk.fs(), dir, &[], &config, Path::new("/q"), method).unwrap();
             assert!(!done.left.is_damaged(), "{method:?}: {:?}", done.left);
             let stated = costs
                 .first()
@@ -198,9 +198,10 @@ fn a_repair_cuts_garbage_after_the_last_batch_of_any_segment() {
         let disk = Disk::healthy();
         disk.edit(&segment(index, "log"), |bytes| bytes.extend(tail));
         let quarantine = Path::new("/q");
-        let outcome = apply_with(
+        let outcome = apply(
             &disk.fs(),
             Path::new(DIR),
+            &[],
             &config,
             quarantine,
             Method::Salvage,

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Barrier};
 
-use klog::unstable::backup::{OnConflict, copy_with};
+use crate::support::copying::{OnConflict, copy_with};
 use klog::unstable::format::builder::{BatchBuilder, BatchOptions};
 use klog::unstable::io::sim::{Fault, OpKind};
 use klog::unstable::io::{FileOperation, FileWatch, OpenMode, WatchedFs, read_file, replace_file};

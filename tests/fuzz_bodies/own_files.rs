@@ -438,11 +438,17 @@ pub(super) fn inventory(data: &[u8]) {
 
     let fs: std::sync::Arc<dyn FileSystem> = std::sync::Arc::new(disk.clone());
     let config = ConfigSet::broker().resolve().unwrap().into();
-    let (_, findings) =
-        klog::unstable::backup::copy(&fs, DIR.as_ref(), "/copy".as_ref(), &[], &config).unwrap();
+    let done = klog::unstable::inspect::Selection::in_dir(DIR.as_ref(), &[])
+        .copy(
+            &fs,
+            &["/copy".into()],
+            &config,
+            klog::BackupOptions::default(),
+        )
+        .unwrap();
     let has_failed = |found: &klog::Finding| found.kind == klog::FindingKind::Failed;
     assert_eq!(
-        findings.iter().any(has_failed),
+        done.findings.iter().any(has_failed),
         is_reported(),
         "{findings:?}"
     );

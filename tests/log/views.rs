@@ -179,11 +179,11 @@ fn a_view_outlives_retention_deletion_and_the_close_of_everything() {
     home.clock.set(klog::TimestampMs(NOW + 1_000_000));
     log.delete_records(Offset(4)).unwrap();
     manager.retain(&log, klog::Pass::Apply).unwrap();
-    log.remove_retired().unwrap();
+    log.remove_retired(klog::Clock::now(&*home.clock)).unwrap();
     assert!(!home.has("0.log"));
     first.check();
     manager.truncate_fully(&log, Offset(100), None).unwrap();
-    log.remove_retired().unwrap();
+    log.remove_retired(klog::Clock::now(&*home.clock)).unwrap();
     assert_eq!(home.sizes(".log"), [(100, 0)]);
     last.check();
     manager.close().unwrap();

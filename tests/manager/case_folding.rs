@@ -130,7 +130,7 @@ fn a_copy_reports_the_second_of_two_colliding_topics() {
     create(&source, "/ext4", "orders", 0).unwrap();
     source.close().unwrap();
     let (copied, findings) =
-        klog::unstable::backup::copy(&fs, Path::new("/ext4"), Path::new("/apfs"), &[], &config())
+        crate::support::copying::copy(&fs, Path::new("/ext4"), Path::new("/apfs"), &[], &config())
             .unwrap();
     assert_eq!(copied.len(), 1);
     let errors: Vec<_> = findings.iter().filter_map(|f| f.status).collect();

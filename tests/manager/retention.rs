@@ -208,7 +208,10 @@ fn readers_go_on_and_files_go_after_their_delay() {
         .unwrap();
     assert_eq!(place.base_offset.0, 5);
     home.clock.set(TimestampMs(NOW + 4999));
-    assert_eq!(log.remove_retired().unwrap(), Some(TimestampMs(NOW + 5000)));
+    assert_eq!(
+        log.remove_retired(TimestampMs(NOW + 4999)).unwrap(),
+        Some(TimestampMs(NOW + 5000))
+    );
     assert_eq!(home.retired_files(), retired);
     home.clock.set(TimestampMs(NOW + 5000));
     manager.run(Task::DeleteFiles).unwrap();
@@ -304,7 +307,7 @@ fn a_log_is_deleted_at_once_and_made_again_without_what_it_was() {
         old.roll().unwrap_err(),
         old.truncate_to(Offset(1)).unwrap_err(),
         old.delete_records(Offset(1)).unwrap_err(),
-        old.remove_retired().unwrap_err(),
+        old.remove_retired(TimestampMs(NOW)).unwrap_err(),
         manager.log(&partition).unwrap_err(),
         manager.delete_log(&partition).unwrap_err(),
     ] {
@@ -393,7 +396,7 @@ fn a_committed_reader_beside_retention_never_sees_aborted_records() {
             support::producing::step(marker).append(&log).unwrap();
             if n % 5 == 0 {
                 manager.retain(&log, Pass::Apply).unwrap();
-                log.remove_retired_by(TimestampMs(i64::MAX)).unwrap();
+                log.remove_retired(TimestampMs(i64::MAX)).unwrap();
             }
         }
         done.store(true, std::sync::atomic::Ordering::SeqCst);

@@ -21,6 +21,7 @@ pub mod browser;
 pub mod canonical;
 pub mod child;
 pub mod cleaned;
+pub mod copying;
 pub mod engine;
 pub mod fixture;
 pub mod jobs;

@@ -116,7 +116,6 @@ fn log_dirs_wins_over_log_dir_and_neither_leaves_the_choice_to_the_caller() {
         Some(paths(&["/y", "/z"]))
     );
     assert_eq!(dirs(&[]).log_dirs, None);
-    assert_eq!(dirs(&[]).log_dirs_or_default(), paths(&["/tmp/kafka-logs"]));
     assert_eq!(
         dirs(&[("metadata.log.dir", " /m ")]).metadata_log_dir,
         Some(PathBuf::from("/m"))

@@ -144,23 +144,16 @@ impl Log {
         self.remover.truncate_fully(target, start.unwrap_or(target))
     }
 
-    /// Removes the `.deleted` files whose `file.delete.delay.ms` has passed, like Kafka's task `delete-file`. Returns when the next
-    /// ones are due.
+    /// Removes the `.deleted` files whose `file.delete.delay.ms` has passed at the wall-clock time `now`, like Kafka's task
+    /// `delete-file`. Returns when the next ones are due.
     #[doc(hidden)]
-    pub fn remove_retired(&self) -> Result<Option<TimestampMs>> {
-        let next = self.remove_due(self.local.clock().monotonic())?;
-        Ok(next.map(|due| wall_time(self.local.clock(), due)))
-    }
-
-    /// As [`Self::remove_retired`], as if the wall-clock time were `now`.
-    #[doc(hidden)]
-    pub fn remove_retired_by(&self, now: TimestampMs) -> Result<Option<TimestampMs>> {
+    pub fn remove_retired(&self, now: TimestampMs) -> Result<Option<TimestampMs>> {
         let clock = self.local.clock();
         let next = self.remove_due(TimestampMs(now.0.saturating_sub(wall_offset_ms(clock))))?;
         Ok(next.map(|due| wall_time(clock, due)))
     }
 
-    /// As [`Self::remove_retired_by`], in monotonic time.
+    /// As [`Self::remove_retired`], in monotonic time.
     pub(crate) fn remove_due(&self, now: TimestampMs) -> Result<Option<TimestampMs>> {
         self.remover.remove_due(now)
     }

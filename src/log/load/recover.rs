@@ -388,7 +388,7 @@ impl Loader<'_> {
             return Ok(None);
         };
         // The quick check scans from the last index entry on. With `ActiveScan::Always`, the whole segment is scanned if that passes.
-        let tail = last.check_tail_against(self.options.recovery_point)?;
+        let tail = last.check_tail(self.options.recovery_point)?;
         let why = if tail.is_err() {
             "shutdown was clean, but the end of the log is invalid"
         } else if self.rules.active_scan == ActiveScan::Always

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::support::copying::{OnConflict, copy_with};
 use klog::BackupOptions;
-use klog::unstable::backup::{OnConflict, copy_with};
 use klog::unstable::inspect::Selection;
 use klog::{
     Access, Deadline, Error, ErrorKind, FileSystem, Finding, FindingKind, Isolation, Job, Log,

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicIsize, Ordering::SeqCst};
 
-use klog::unstable::backup::copy;
+use crate::support::copying::copy;
 use klog::unstable::io::{FileOperation, FileWatch, OpenMode, WatchedFs};
 use klog::{Finding, FindingKind};
 

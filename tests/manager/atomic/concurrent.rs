@@ -89,7 +89,7 @@ fn a_backup_beside_a_processor_holds_all_or_none_of_each_write() {
         let before = log(&manager, "a-0").end_offset().0;
         std::thread::scope(|scope| {
             let backup = scope.spawn(|| {
-                klog::unstable::backup::copy(&fs, from, to, &[], &home.config())
+                crate::support::copying::copy(&fs, from, to, &[], &home.config())
                     .unwrap()
                     .1
             });

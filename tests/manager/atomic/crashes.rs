@@ -1,6 +1,6 @@
 //! Replay of the journal.
 
-use klog::unstable::backup::copy;
+use crate::support::copying::copy;
 use klog::unstable::inspect::verify::verify;
 use klog::unstable::io::{OpenMode, Volume};
 use klog::{AppendOptions, ProducerId, ProducerStamp};
@@ -136,9 +136,16 @@ fn readers_backups_and_repairs_see_the_completed_writes() {
     let fs: Arc<dyn FileSystem> = Arc::new(other.clone());
     copy(&fs, "/d".as_ref(), "/copy".as_ref(), &[], &config).unwrap();
     assert_eq!(other.files_below(Path::new("/d")), before);
-    let repaired =
-        klog::unstable::repair::apply(&fs, "/d".as_ref(), &config, "/kept".as_ref()).unwrap();
-    assert!(!repaired.left.is_damaged());
+    let repaired = klog::unstable::repair::apply(
+        &fs,
+        "/d".as_ref(),
+        &[],
+        &config,
+        "/kept".as_ref(),
+        klog::unstable::repair::Method::Truncate,
+    )
+    .unwrap();
+    assert!(!repaired.0.left.is_damaged());
     assert_eq!(processed(&open(&other.after_kill())), 3);
     other.rename("/d".as_ref(), "/old".as_ref()).unwrap();
     other.rename("/copy".as_ref(), "/d".as_ref()).unwrap();
@@ -241,9 +248,10 @@ fn accepting_a_corrupt_journal_gives_out_no_offset_of_an_intact_entry_again() {
         assert_eq!(bytes(&disk, JOURNAL), journal);
         if repairs {
             let method = klog::unstable::repair::Method::ByLog;
-            klog::unstable::repair::apply_with(
+            klog::unstable::repair::apply(
                 &fs,
                 "/d".as_ref(),
+                &[],
                 &config,
                 "/kept".as_ref(),
                 method,

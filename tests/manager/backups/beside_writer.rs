@@ -43,7 +43,7 @@ fn write(manager: &Manager, is_done: &AtomicBool) {
                 manager.clean(log, &CleanOptions::default()).unwrap();
             }
             for log in manager.logs() {
-                log.remove_retired_by(klog::TimestampMs(i64::MAX)).unwrap();
+                log.remove_retired(klog::TimestampMs(i64::MAX)).unwrap();
             }
         }
         std::thread::sleep(Duration::from_micros(200));

@@ -84,7 +84,7 @@ fn an_interrupted_update_leaves_no_inventory_or_an_exact_one() {
     });
     let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
     let named = ["old", "kept"].map(|topic| TopicPartition::new(topic, 0));
-    klog::unstable::backup::copy(&fs, "/a".as_ref(), "/backup".as_ref(), &named, &config).unwrap();
+    crate::support::copying::copy(&fs, "/a".as_ref(), "/backup".as_ref(), &named, &config).unwrap();
     change(&|manager| {
         manager.delete_log(&named[0]).unwrap();
         fill(&log(manager, "new-0"), 2);
@@ -139,7 +139,7 @@ fn an_update_of_other_logs_does_not_hide_a_loss() {
     let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
     let (only, config) = ([TopicPartition::new("t", 0)], ConfigSet::broker().resolve());
     let (from, to) = (Path::new("/a"), Path::new("/backup"));
-    klog::unstable::backup::copy(&fs, from, to, &only, &config.unwrap().into()).unwrap();
+    crate::support::copying::copy(&fs, from, to, &only, &config.unwrap().into()).unwrap();
     assert!(alarms(&disk).len() == 1 && !restores(&disk));
     back_up(disk.clone(), &["/a"]);
     assert!(restores(&disk));

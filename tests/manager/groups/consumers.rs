@@ -363,7 +363,7 @@ fn a_backup_has_the_offset_of_whoever_committed_last() {
     let (owner, consumer) = (owner(&home), consumer(&home));
     let copied = || {
         let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
-        klog::unstable::backup::copy(&fs, &home.dir, &backup.dir, &[], &home.config()).unwrap();
+        crate::support::copying::copy(&fs, &home.dir, &backup.dir, &[], &home.config()).unwrap();
         position(&backup.follow(), "g").unwrap()
     };
     for offset in [3, 8] {

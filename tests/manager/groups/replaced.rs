@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::unstable::backup::{OnConflict, copy_with};
+use crate::support::copying::{OnConflict, copy_with};
 use klog::unstable::format::crc::crc32c;
 use klog::{
     CleanOptions, ConfigSet, CreateOptions, CursorOptions, EventKind, EventOptions, EventStream,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::unstable::backup::copy;
+use crate::support::copying::copy;
 use klog::unstable::format::checkpoint::{self, CLEANER_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
 use klog::unstable::io::read_file;
 use klog::{CleanOptions, ConfigSet, CreateOptions, Manager, Pass, Task, TopicPartition};

@@ -67,7 +67,10 @@ fn of_log(t: &Log) -> Vec<Call<'_>> {
             "delete_below_start",
             Box::new(|| t.delete_below_start().map(drop)),
         ),
-        ("remove_retired", Box::new(|| t.remove_retired().map(drop))),
+        (
+            "remove_retired",
+            Box::new(|| t.remove_retired(klog::TimestampMs(0)).map(drop)),
+        ),
         (
             "assign_topic_id",
             Box::new(|| t.assign_topic_id(Uuid([7; 16]))),

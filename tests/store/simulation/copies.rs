@@ -86,7 +86,7 @@ fn back_up(sim: &Sim) -> bool {
     let fs: Arc<dyn FileSystem> = Arc::new(sim.fs.clone());
     let config = Arc::new(ConfigSet::broker().resolve().unwrap());
     let (_, findings) =
-        klog::unstable::backup::copy(&fs, sim.dir.as_ref(), "/backup".as_ref(), &[], &config)
+        crate::support::copying::copy(&fs, sim.dir.as_ref(), "/backup".as_ref(), &[], &config)
             .unwrap();
     findings
         .iter()
@@ -234,7 +234,7 @@ fn an_interrupted_update_of_a_recreated_topic_keeps_the_old_logs_and_can_be_repe
     let copies = |disk: &SimFs, from: &str, to: &str| {
         let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
         let (_, found) =
-            klog::unstable::backup::copy(&fs, from.as_ref(), to.as_ref(), &[], &config).unwrap();
+            crate::support::copying::copy(&fs, from.as_ref(), to.as_ref(), &[], &config).unwrap();
         found.iter().all(|found| found.kind != FindingKind::Failed)
     };
     let new = contents(&sim.fs, "/data");

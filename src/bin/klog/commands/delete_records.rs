@@ -149,7 +149,7 @@ fn segment_sizes(log: &Log) -> Vec<(Offset, u64)> {
 /// line counts those of `before` that are gone.
 fn remove_segments(log: &Log, old_start: Offset, before: &[(Offset, u64)]) -> Result<String> {
     log.delete_below_start()?;
-    log.remove_retired_by(TimestampMs(i64::MAX))?;
+    log.remove_retired(TimestampMs(i64::MAX))?;
     let (start, end) = (log.start_offset(), log.end_offset());
     if start == end && log.size_bytes() > 0 {
         log.roll()?;

@@ -125,9 +125,8 @@ fn repair_dir(
         Method::ByLog
     };
     if !args.apply {
-        let (plan, costs) = progress::show("planning", || {
-            repair::plan_logs(&fs, dir, only, config, method)
-        })?;
+        let (plan, costs) =
+            progress::show("planning", || repair::plan(&fs, dir, only, config, method))?;
         write_plan(&mut out, &plan, &costs, method).map_err(|e| output_error(&e))?;
         if plan.verdict.is_damaged() {
             let place = quarantine.display();
@@ -139,7 +138,7 @@ fn repair_dir(
     }
     crate::store::lock(&[dir.to_owned()])?;
     let (done, costs) = progress::show("repairing", || {
-        repair::apply_logs(&fs, dir, only, config, &quarantine, method)
+        repair::apply(&fs, dir, only, config, &quarantine, method)
     })?;
     write_plan(&mut out, &done.plan, &costs, method)
         .and_then(|()| match &done.quarantine {

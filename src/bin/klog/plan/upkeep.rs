@@ -168,7 +168,7 @@ impl<'a> Invocation<'a> {
                 let done = work(&manager).and_then(|done| {
                     // No reader holds the deleted segments, so their files need not wait.
                     for log in manager.logs() {
-                        log.remove_retired_by(TimestampMs(i64::MAX))?;
+                        log.remove_retired(TimestampMs(i64::MAX))?;
                     }
                     Ok(done)
                 });

@@ -53,7 +53,7 @@ impl<'a> Upkeep<'a> {
                 .manager
                 .retain(self.log, Pass::Apply)
                 // No reader holds the deleted segments, so their files need not wait.
-                .and_then(|_| self.log.remove_retired_by(TimestampMs(i64::MAX)));
+                .and_then(|_| self.log.remove_retired(TimestampMs(i64::MAX)));
             if let Err(e) = retained {
                 eprintln!(
                     "klog: warning: {}: retention failed: {e}",

@@ -49,7 +49,7 @@ pub(super) fn apply(args: &PullArgs, manager: &Manager, log: &Arc<Log>) -> Resul
     if start > log.start_offset() {
         manager.delete_records(log, start)?;
         log.delete_below_start()?;
-        log.remove_retired_by(TimestampMs(i64::MAX))?;
+        log.remove_retired(TimestampMs(i64::MAX))?;
     }
     Ok(())
 }
