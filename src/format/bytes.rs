@@ -6,23 +6,27 @@ pub(super) fn array<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> 
     bytes.get(at..)?.first_chunk().copied()
 }
 
+/// The `i16` at `at`.
 #[inline]
-pub(crate) fn i16_at(bytes: &[u8], at: usize) -> Option<i16> {
+pub fn i16_at(bytes: &[u8], at: usize) -> Option<i16> {
     array(bytes, at).map(i16::from_be_bytes)
 }
 
+/// The `i32` at `at`.
 #[inline]
-pub(crate) fn i32_at(bytes: &[u8], at: usize) -> Option<i32> {
+pub fn i32_at(bytes: &[u8], at: usize) -> Option<i32> {
     array(bytes, at).map(i32::from_be_bytes)
 }
 
+/// The `u32` at `at`.
 #[inline]
-pub(crate) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
+pub fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     array(bytes, at).map(u32::from_be_bytes)
 }
 
+/// The `i64` at `at`.
 #[inline]
-pub(crate) fn i64_at(bytes: &[u8], at: usize) -> Option<i64> {
+pub fn i64_at(bytes: &[u8], at: usize) -> Option<i64> {
     array(bytes, at).map(i64::from_be_bytes)
 }
 

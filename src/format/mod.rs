@@ -8,7 +8,7 @@
 pub mod batch;
 pub mod batches;
 pub mod builder;
-pub(crate) mod bytes;
+pub mod bytes;
 pub(crate) mod check;
 pub mod checkpoint;
 mod checksum_line;

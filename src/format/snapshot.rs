@@ -42,7 +42,7 @@ pub struct ProducerEntry {
 
 /// An entry as the file has it: the smallest form that holds all of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StoredEntry(pub(crate) [u8; ENTRY_BYTES]);
+pub struct StoredEntry(pub [u8; ENTRY_BYTES]);
 
 impl StoredEntry {
     /// Whose it is.

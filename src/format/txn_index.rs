@@ -42,7 +42,8 @@ impl AbortedTxn {
         bytes
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+    /// Parses an entry, whatever its version.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             producer_id: ProducerId(i64_at(bytes, 2)?),
             first_offset: Offset(i64_at(bytes, 10)?),

@@ -6,9 +6,6 @@
 mod batch_text;
 mod disk_use;
 mod dump;
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub mod dump_log;
 mod groups;
 pub(crate) mod inventory;
 mod level;

@@ -92,7 +92,8 @@ pub use stream::read_stream;
 pub use unmapped::UnmappedFs;
 pub use wait_fd::WaitFd;
 pub use watched::{FileOperation, FileWatch, WatchedFs};
-pub(crate) use zeros::{Pages, write_zeros, written_end};
+pub use zeros::written_end;
+pub(crate) use zeros::{Pages, write_zeros};
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -33,7 +33,7 @@ pub(crate) fn write_zeros(file: &dyn File, mut range: Range<u64>, pages: Pages) 
 }
 
 /// The position after the last byte that is not zero. A segment may end in preallocated space.
-pub(crate) fn written_end(file: &dyn File) -> Result<u64> {
+pub fn written_end(file: &dyn File) -> Result<u64> {
     let (mut low, mut end) = (0, file.len()?);
     while end - low > READ_BYTES {
         let middle = low.midpoint(end);

@@ -13,6 +13,7 @@ mod attention;
 mod cluster;
 mod command_line;
 mod commands;
+mod dump_log;
 mod help;
 mod memory;
 mod options;

@@ -19,7 +19,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 #[cfg(feature = "cli")]
-pub(super) use self::segment::is_written_by_klog;
+pub use self::segment::is_written_by_klog;
 use super::view::{Base, Facts, LiveDir, holders, partitions};
 use super::{Selection, ensure_is_dir, inventory};
 use crate::config::{BrokerConfig, ConfigSet};

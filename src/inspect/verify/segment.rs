@@ -220,7 +220,7 @@ pub(super) fn check(
 }
 
 /// Whether klog created the log in `dir` or appended to it.
-pub(crate) fn is_written_by_klog(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+pub fn is_written_by_klog(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
     for name in [
         writer_history::FILE,
         log_properties::FILE,

@@ -6,8 +6,7 @@ use std::io::Write;
 use std::os::unix::ffi::OsStringExt;
 use std::process::ExitCode;
 
-use klog::unstable::inspect::dump_log::{Coordinator, Decoder, Options, Parser, dump};
-
+use crate::dump_log::{Coordinator, Decoder, Options, Parser, dump};
 use crate::output::{Exit, Failure};
 use crate::verb::{Loads, Verb};
 

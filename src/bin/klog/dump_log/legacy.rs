@@ -7,9 +7,9 @@ use super::record_line::Shown;
 use super::run::{Dump, HELD_BYTES};
 use super::source::Source;
 use super::stop::{Result, Thrown, thrown};
-use crate::format::batch::{Attributes, PREFIX_BYTES};
-use crate::format::bytes::{i32_at, i64_at, u32_at};
-use crate::format::codec::{Codec, Decompressor, Lz4Header};
+use klog::unstable::format::batch::{Attributes, PREFIX_BYTES};
+use klog::unstable::format::bytes::{i32_at, i64_at, u32_at};
+use klog::unstable::format::codec::{Codec, Decompressor, Lz4Header};
 
 const MIN_MESSAGE_BYTES: usize = 14;
 

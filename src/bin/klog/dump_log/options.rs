@@ -5,21 +5,21 @@ use super::parser::Parser;
 /// The options of `kafka-dump-log.sh`.
 #[allow(clippy::struct_excessive_bools, reason = "each is an option")]
 #[non_exhaustive]
-pub struct Options {
-    pub files: Vec<Vec<u8>>,
-    pub prints_contents: bool,
-    pub deep: bool,
-    pub verifies_only: bool,
-    pub checks_sanity: bool,
-    pub max_message_size: i32,
-    pub max_bytes: i32,
-    pub skips_record_metadata: bool,
-    pub parser: Parser,
+pub(crate) struct Options {
+    pub(crate) files: Vec<Vec<u8>>,
+    pub(crate) prints_contents: bool,
+    pub(crate) deep: bool,
+    pub(crate) verifies_only: bool,
+    pub(crate) checks_sanity: bool,
+    pub(crate) max_message_size: i32,
+    pub(crate) max_bytes: i32,
+    pub(crate) skips_record_metadata: bool,
+    pub(crate) parser: Parser,
 }
 
 impl Options {
     /// Kafka's defaults.
-    pub fn new(files: Vec<Vec<u8>>, parser: Parser) -> Self {
+    pub(crate) fn new(files: Vec<Vec<u8>>, parser: Parser) -> Self {
         Self {
             files,
             prints_contents: false,
@@ -34,7 +34,7 @@ impl Options {
     }
 
     /// Whether records are read.
-    pub fn is_deep(&self) -> bool {
+    pub(crate) fn is_deep(&self) -> bool {
         self.deep || self.prints_contents
     }
 }

@@ -4,10 +4,10 @@ use super::file_name::FileName;
 use super::run::Dump;
 use super::source::Source;
 use super::stop::{Result, Thrown};
-use crate::format::batch::decrement_sequence;
-use crate::format::bytes::{i16_at, i32_at, u32_at};
-use crate::format::snapshot::StoredEntry;
-use crate::format::txn_index::AbortedTxn;
+use klog::unstable::format::batch::decrement_sequence;
+use klog::unstable::format::bytes::{i16_at, i32_at, u32_at};
+use klog::unstable::format::snapshot::StoredEntry;
+use klog::unstable::format::txn_index::AbortedTxn;
 
 /// Version, checksum and count.
 const HEAD_BYTES: u64 = 10;
@@ -165,7 +165,7 @@ fn checksum(source: &mut Source) -> Result<u32> {
         if piece.is_empty() {
             break;
         }
-        computed = crate::format::crc::crc32c_append(computed, piece);
+        computed = klog::unstable::format::crc::crc32c_append(computed, piece);
         at += piece.len() as u64;
     }
     Ok(computed)

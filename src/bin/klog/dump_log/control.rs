@@ -2,8 +2,8 @@
 
 use super::run::Dump;
 use super::stop::{Result, Thrown};
-use crate::format::bytes::{i16_at, i32_at};
-use crate::format::schema::{self, Message, raft};
+use klog::unstable::format::bytes::{i16_at, i32_at};
+use klog::unstable::format::schema::{self, Message, raft};
 
 impl Dump<'_> {
     /// Prints what is in a control record.

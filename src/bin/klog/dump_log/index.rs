@@ -6,7 +6,7 @@ use super::log::ensure_segment;
 use super::run::Dump;
 use super::source::Source;
 use super::stop::{Result, Stop, Thrown};
-use crate::format::bytes::i32_at;
+use klog::unstable::format::bytes::i32_at;
 
 const ENTRY_BYTES: u64 = 8;
 /// The entries at the end that a look-up tries first.

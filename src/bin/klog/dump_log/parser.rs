@@ -6,14 +6,14 @@ use super::json::Writer;
 use super::out::Out;
 use super::remote;
 use super::stop::{Result, Thrown};
-use crate::format::bytes::{i32_at, i64_at};
-use crate::format::schema::{self, Bytes, Json, Message, Nothing, Reading};
-use crate::format::schema::{group, metadata, share, transaction};
+use klog::unstable::format::bytes::{i32_at, i64_at};
+use klog::unstable::format::schema::{self, Bytes, Json, Message, Nothing, Reading};
+use klog::unstable::format::schema::{group, metadata, share, transaction};
 
 /// A way to show keys and values.
 #[derive(Clone, Copy)]
 #[non_exhaustive]
-pub enum Parser {
+pub(crate) enum Parser {
     /// Each by a decoder of its own.
     Plain {
         key: Decoder,
@@ -28,7 +28,7 @@ pub enum Parser {
 /// Decoders of Kafka's that klog has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub enum Decoder {
+pub(crate) enum Decoder {
     Text,
     Int,
     Long,
@@ -36,7 +36,7 @@ pub enum Decoder {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Coordinator {
+pub(crate) enum Coordinator {
     Group,
     Transaction,
     Share,

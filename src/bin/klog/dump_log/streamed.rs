@@ -13,9 +13,9 @@ use super::record_line::Shown;
 use super::run::{Dump, HELD_BYTES};
 use super::source::Source;
 use super::stop::{Result, Stop, Thrown};
-use crate::format::batch::{BatchHeader, HEADER_BYTES};
-use crate::format::codec::Codec;
-use crate::io::File;
+use klog::unstable::format::batch::{BatchHeader, HEADER_BYTES};
+use klog::unstable::format::codec::Codec;
+use klog::unstable::io::File;
 
 /// What could be read of a record without its key and value, but for where those are.
 #[derive(Default)]

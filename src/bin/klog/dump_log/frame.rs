@@ -1,6 +1,6 @@
 //! The frame around records of the metadata topics, and its errors.
 
-use crate::format::schema::{Bytes, Thrown};
+use klog::unstable::format::schema::{Bytes, Thrown};
 
 /// A key or a value; a message of an old format may not have room for it.
 pub(crate) type Part<'a> = std::result::Result<Option<&'a [u8]>, Thrown>;

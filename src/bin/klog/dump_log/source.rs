@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::stop::{Result, Thrown};
-use crate::io::{File, FileSystem, OpenMode, RealFs};
+use klog::unstable::io::{File, FileSystem, OpenMode, RealFs};
 
 /// How much is read at once.
 const WINDOW_BYTES: usize = 256 * 1024;

@@ -4,8 +4,8 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::sync::Arc;
 
 use super::run::HELD_BYTES;
-use crate::format::codec::Codec;
-use crate::io::File;
+use klog::unstable::format::codec::Codec;
+use klog::unstable::io::File;
 
 /// How much is read at once.
 const STEP_BYTES: usize = 64 * 1024;

@@ -3,11 +3,11 @@
 use super::file_name::FileName;
 use super::source::Source;
 use super::stop::{Result, Thrown};
-use crate::format::batch::{
+use klog::unstable::format::batch::{
     Attributes, HEADER_BYTES, MIN_SIZE_FIELD, PREFIX_AND_MAGIC_BYTES, PREFIX_BYTES,
 };
-use crate::format::bytes::{i32_at, i64_at};
-use crate::format::codec::Codec;
+use klog::unstable::format::bytes::{i32_at, i64_at};
+use klog::unstable::format::codec::Codec;
 
 /// Where a batch is, and what its first bytes say.
 #[derive(Clone, Copy, Debug)]

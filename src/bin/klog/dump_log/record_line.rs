@@ -6,8 +6,8 @@ use super::frame::Part;
 use super::java::decode_utf8;
 use super::run::Dump;
 use super::stop::Result;
-use crate::format::batch::BatchHeader;
-use crate::format::record::Headers;
+use klog::unstable::format::batch::BatchHeader;
+use klog::unstable::format::record::Headers;
 
 /// What is printed of a record.
 pub(crate) struct Shown<'a> {

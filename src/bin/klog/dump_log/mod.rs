@@ -2,8 +2,6 @@
 //!
 //! Where Kafka's tool ends with an exception, the first line of it goes to standard error, and the exit status is 1 as well. Files
 //! are read piece by piece, and nothing is created.
-//!
-//! The module is public for the `klog` command. Like every `pub` path outside `klog::unstable`, its items stay as released.
 
 mod batches;
 mod control;
@@ -33,13 +31,13 @@ mod time_index;
 use std::io::Write;
 
 use file_name::FileName;
-pub use options::Options;
-pub use parser::{Coordinator, Decoder, Parser};
+pub(crate) use options::Options;
+pub(crate) use parser::{Coordinator, Decoder, Parser};
 use run::Dump;
 use stop::Result;
 
 /// Prints the files. Returns whether Kafka's tool would have exited with 0.
-pub fn dump(options: &Options, stdout: &mut dyn Write, stderr: &mut dyn Write) -> bool {
+pub(crate) fn dump(options: &Options, stdout: &mut dyn Write, stderr: &mut dyn Write) -> bool {
     let mut dump = Dump::new(options, stdout, stderr);
     let ended = dump.all();
     dump.console.end(ended)

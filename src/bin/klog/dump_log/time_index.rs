@@ -8,7 +8,7 @@ use super::records::max_timestamp;
 use super::run::Dump;
 use super::source::Source;
 use super::stop::{Result, Thrown};
-use crate::format::bytes::{i32_at, i64_at};
+use klog::unstable::format::bytes::{i32_at, i64_at};
 
 const ENTRY_BYTES: u64 = 12;
 

@@ -7,9 +7,9 @@ use super::records::Records;
 use super::run::{Dump, HELD_BYTES};
 use super::source::Source;
 use super::stop::{Result, Thrown};
-use crate::format::batch::{BatchHeader, HEADER_BYTES};
-use crate::inspect::verify::is_written_by_klog;
-use crate::io::{RealFs, written_end};
+use klog::unstable::format::batch::{BatchHeader, HEADER_BYTES};
+use klog::unstable::inspect::verify::is_written_by_klog;
+use klog::unstable::io::{RealFs, written_end};
 
 /// How much of a batch is held at once for its checksum.
 const STEP_BYTES: usize = 256 * 1024;
@@ -141,7 +141,7 @@ fn is_valid_v2(batch: &BatchAt, stored: u32, source: &mut Source) -> Result<bool
         if piece.is_empty() {
             return Ok(false);
         }
-        computed = crate::format::crc::crc32c_append(computed, piece);
+        computed = klog::unstable::format::crc::crc32c_append(computed, piece);
         at += piece.len() as u64;
     }
     Ok(computed == stored)

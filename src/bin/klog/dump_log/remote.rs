@@ -6,7 +6,7 @@ use super::frame::{Part, ensure_all_read, frame, unknown_metadata, unreadable};
 use super::json::Writer;
 use super::out::Out;
 use super::stop::Thrown;
-use crate::format::schema::{Bytes, skip_tags};
+use klog::unstable::format::schema::{Bytes, skip_tags};
 
 type Result<T> = std::result::Result<T, Thrown>;
 

@@ -2,9 +2,9 @@
 
 use super::java::{self, decode_utf8};
 use super::out::Out;
-use crate::format::schema::{Bytes, Json, Message, Reading};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use klog::unstable::format::schema::{Bytes, Json, Message, Reading};
 
 /// To the output.
 pub(crate) struct Writer<'o, 'w> {

@@ -7,9 +7,9 @@ use super::run::{Dump, HELD_BYTES};
 use super::source::Source;
 use super::stop::{Result, Stop, Thrown, thrown};
 use super::streamed;
-use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
-use crate::format::decoder::RecordDecoder;
-use crate::format::record::{Record, RecordParts};
+use klog::unstable::format::batch::{Batch, BatchHeader, HEADER_BYTES};
+use klog::unstable::format::decoder::RecordDecoder;
+use klog::unstable::format::record::{Record, RecordParts};
 
 /// Prints the records of batches.
 #[derive(Default)]

@@ -6,7 +6,7 @@ use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use super::stop::Result;
-use crate::io::{File, FileSystem, OpenMode, RealFs};
+use klog::unstable::io::{File, FileSystem, OpenMode, RealFs};
 
 /// How many pairs are held.
 const RUN_PAIRS: usize = 256 * 1024;

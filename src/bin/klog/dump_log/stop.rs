@@ -1,8 +1,8 @@
 //! Why a dump ends early. What Kafka's tool throws has the class and the message of its exception here, because scripts look
 //! for that line on standard error.
 
-use crate::error::{Error, ErrorKind};
-pub(crate) use crate::format::schema::Thrown;
+pub(crate) use klog::unstable::format::schema::Thrown;
+use klog::{Error, ErrorKind};
 
 /// Why nothing more is printed.
 #[derive(Debug)]
