@@ -288,12 +288,6 @@ impl ConfigSet {
                 let is_brokers = self.purpose != Purpose::Program && topic_line.is_none();
                 let row = &if is_brokers { row.of_a_broker() } else { *row };
                 let parsed = self.parse(row, key, value, Some(*line)).map_err(in_topic)?;
-                if is_probably_utf8(value) {
-                    let text = format!(
-                        "{key} is read as ISO-8859-1, as Kafka does; write other characters as \\uXXXX"
-                    );
-                    self.warn(Some(*line), key, text);
-                }
                 match topic_line {
                     Some((topic, _)) => self.overrides_mut(topic).values.set(row, parsed),
                     None => self.values.set(row, parsed),
@@ -379,16 +373,4 @@ fn unknown(scope: Scope, key: &str) -> Error {
         ErrorKind::UnknownConfig,
         format!("Unknown {scope} config name: {key}; {}", advice(scope, key)),
     )
-}
-
-/// Whether characters look like the bytes of UTF-8 text, so that the author of the file meant others.
-fn is_probably_utf8(value: &str) -> bool {
-    if value.is_ascii() {
-        return false;
-    }
-    let bytes: Option<Vec<u8>> = value
-        .chars()
-        .map(|c| u8::try_from(u32::from(c)).ok())
-        .collect();
-    bytes.is_some_and(|bytes| std::str::from_utf8(&bytes).is_ok())
 }

@@ -241,10 +241,7 @@ pub fn classify_dir(name: &OsStr) -> DirKind {
 /// the name stays a possible one (manager.md 8.3).
 #[must_use]
 pub fn marked_dir_name(partition: &TopicPartition, id: Uuid, mark: &str) -> String {
-    let mut hex = String::with_capacity(32);
-    for byte in id.0 {
-        let _ = write!(hex, "{byte:02x}");
-    }
+    let hex = hex::encode(id.0);
     let rest = format!("-{}.{hex}-{mark}", partition.partition);
     let room = MAX_NAME_BYTES.saturating_sub(rest.len());
     let topic: &str = &partition.topic;

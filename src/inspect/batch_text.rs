@@ -213,11 +213,7 @@ fn write_bytes(out: &mut String, bytes: Option<&[u8]>) {
     match bytes {
         None => out.push_str("null"),
         Some([]) => out.push_str("empty"),
-        Some(bytes) if bytes.len() <= WHOLE_BYTES => {
-            for byte in bytes {
-                let _ = write!(out, "{byte:02x}");
-            }
-        }
+        Some(bytes) if bytes.len() <= WHOLE_BYTES => out.push_str(&hex::encode(bytes)),
         Some(bytes) => {
             let _ = write!(out, "#{}/{:08x}", bytes.len(), crc32c(bytes));
         }

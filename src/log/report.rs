@@ -86,11 +86,8 @@ pub fn shell_word(path: &Path) -> String {
     let text = path.to_string_lossy();
     let not_an_option = if text.starts_with('-') { "./" } else { "" };
     let text = format!("{not_an_option}{text}");
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+:,@".contains(c);
-    if text.chars().all(is_plain) {
-        return text;
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
+    // Quoting fails only for a NUL, which no path can have.
+    shlex::try_quote(&text).unwrap_or_default().into_owned()
 }
 
 /// Collects the findings and counters of one log while it is loaded.

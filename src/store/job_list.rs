@@ -187,7 +187,7 @@ pub struct JobPage {
 fn write_hex(f: &mut fmt::Formatter<'_>, bytes: Option<&[u8]>) -> fmt::Result {
     f.write_char('\t')?;
     match bytes {
-        Some(bytes) => bytes.iter().try_for_each(|byte| write!(f, "{byte:02x}")),
+        Some(bytes) => f.write_str(&hex::encode(bytes)),
         None => f.write_char('-'),
     }
 }

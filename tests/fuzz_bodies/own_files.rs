@@ -450,7 +450,7 @@ pub(super) fn inventory(data: &[u8]) {
     assert_eq!(
         done.findings.iter().any(has_failed),
         is_reported(),
-        "{findings:?}"
+        "{done:?}"
     );
 
     let manager = open(&disk);

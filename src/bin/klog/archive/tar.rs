@@ -16,15 +16,6 @@ const PATH_BYTES_MAX: u64 = 1024;
 /// Small entries are buffered. The pieces of a segment are larger, so they are not copied.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// The first bytes of the formats in which an archive may have been compressed, and the command that undoes each.
-const COMPRESSED: [(&[u8], &str); 5] = [
-    (b"\x1f\x8b", "gzip -dc"),
-    (b"\x28\xb5\x2f\xfd", "zstd -dc"),
-    (b"\xfd7zXZ", "xz -dc"),
-    (b"BZh", "bzip2 -dc"),
-    (b"\x04\x22\x4d\x18", "lz4 -dc"),
-];
-
 /// Writes a tar stream. Only [`Self::finish`] ends it, so `tar` also sees that an interrupted one is incomplete.
 pub(crate) struct TarWriter<W: Write> {
     out: BufWriter<W>,
@@ -92,9 +83,7 @@ pub(crate) fn read_entries(
     input: impl Read,
     add: &mut dyn FnMut(&EntryHeader, &mut dyn Read) -> Result<()>,
 ) -> Result<()> {
-    let mut input = BufReader::with_capacity(BUFFER_BYTES, input);
-    check_not_compressed(input.fill_buf().map_err(invalid)?)?;
-    let mut archive = Archive::new(input);
+    let mut archive = Archive::new(BufReader::with_capacity(BUFFER_BYTES, input));
     let mut long_path = None;
     // Raw entries, because the crate would read a long path of any size into memory.
     for entry in archive.entries().map_err(invalid)?.raw(true) {
@@ -128,15 +117,6 @@ fn decode(header: &Header, long_path: Option<Vec<u8>>) -> std::io::Result<EntryH
     })
 }
 
-fn check_not_compressed(start: &[u8]) -> Result<()> {
-    match COMPRESSED.iter().find(|(mark, _)| start.starts_with(mark)) {
-        None => Ok(()),
-        Some((_, command)) => Err(Error::invalid_argument(format!(
-            "the archive is compressed; pipe it in, as in `{command} FILE | klog restore - DIR`"
-        ))),
-    }
-}
-
 /// Anything else may be a second archive, which would be ignored.
 fn check_only_zeros(mut rest: impl BufRead) -> Result<()> {
     loop {
@@ -158,7 +138,7 @@ fn invalid(error: std::io::Error) -> Error {
         return Error::from_io("read", Path::new("the archive"), &error);
     }
     let text = format!(
-        "the file is corrupt, incomplete or not a tar archive ({:.100}); use another copy of it, or another backup",
+        "the file is corrupt, incomplete or not a tar archive ({:.100}); if it is compressed, pipe it in, as in `gzip -dc FILE | klog restore - DIR`; otherwise use another copy of it, or another backup",
         error.to_string().escape_debug().to_string()
     );
     Error::new(ErrorKind::CorruptState, text)

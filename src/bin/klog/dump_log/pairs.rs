@@ -3,10 +3,10 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::sync::Arc;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 
 use super::stop::Result;
-use klog::unstable::io::{File, FileSystem, OpenMode, RealFs};
 
 /// How many pairs are held.
 const RUN_PAIRS: usize = 256 * 1024;
@@ -32,7 +32,7 @@ pub(crate) struct Pairs {
 }
 
 struct Aside {
-    file: Arc<dyn File>,
+    file: File,
     /// Where each run ends, in pairs.
     ends: Vec<u64>,
 }
@@ -91,7 +91,7 @@ impl Pairs {
             aside
         } else {
             self.aside.insert(Aside {
-                file: nameless_file()?,
+                file: tempfile::tempfile().map_err(failed)?,
                 ends: Vec::new(),
             })
         };
@@ -103,7 +103,10 @@ impl Pairs {
                 .flatten()
                 .collect();
             let at = start + (i * READ_PAIRS) as u64;
-            aside.file.write_at(&bytes, at * PAIR_BYTES as u64)?;
+            aside
+                .file
+                .write_all_at(&bytes, at * PAIR_BYTES as u64)
+                .map_err(failed)?;
         }
         aside.ends.push(start + self.held.len() as u64);
         self.held.clear();
@@ -151,7 +154,7 @@ impl Pairs {
         if let Some(aside) = &self.aside {
             for &end in &aside.ends {
                 runs.push(Run {
-                    file: Some(&*aside.file),
+                    file: Some(&aside.file),
                     at: start,
                     end,
                     held: Vec::new(),
@@ -173,7 +176,7 @@ impl Pairs {
 
 /// One run, read from its start on.
 struct Run<'a> {
-    file: Option<&'a dyn File>,
+    file: Option<&'a File>,
     at: u64,
     end: u64,
     held: Vec<(i64, i64)>,
@@ -196,7 +199,8 @@ impl Run<'_> {
             .unwrap_or(usize::MAX)
             .min(READ_PAIRS);
         let mut bytes = vec![0; n * PAIR_BYTES];
-        file.read_at(&mut bytes, self.at * PAIR_BYTES as u64)?;
+        file.read_exact_at(&mut bytes, self.at * PAIR_BYTES as u64)
+            .map_err(failed)?;
         self.at += n as u64;
         self.given = 0;
         self.held = bytes
@@ -214,19 +218,9 @@ impl Run<'_> {
     }
 }
 
-/// A file for as long as it is open.
-fn nameless_file() -> Result<Arc<dyn File>> {
-    let mut random = [0; 8];
-    let _ = getrandom::fill(&mut random);
-    let name = format!(
-        "klog-dump-log-{}-{:016x}",
-        std::process::id(),
-        u64::from_le_bytes(random)
-    );
-    let path = std::env::temp_dir().join(name);
-    let file = RealFs.open(&path, OpenMode::Create)?;
-    RealFs.remove_file(&path)?;
-    Ok(file)
+#[allow(clippy::needless_pass_by_value, reason = "it is passed to map_err")]
+fn failed(error: std::io::Error) -> klog::Error {
+    klog::Error::from_io("use a temporary file in", &std::env::temp_dir(), &error)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 
 use std::io::Write;
 
+use hex::FromHex;
 use klog::unstable::format::record::Headers;
 use klog::{Error, Result};
 
@@ -33,27 +34,6 @@ pub(super) fn plain_len(bytes: &[u8], also: &[u8]) -> usize {
     words.len() * 8 + tail.iter().take_while(is_plain).count()
 }
 
-/// The length of the leading multi-byte character, unless it is invalid UTF-8 or a C1 control.
-#[inline]
-pub(super) fn printable_len(bytes: &[u8]) -> Option<usize> {
-    match bytes {
-        [0xc2, 0xa0..=0xbf, ..] | [0xc3..=0xdf, 0x80..=0xbf, ..] => Some(2),
-        // Overlong forms, surrogates, and values above U+10FFFF.
-        [0xe0, 0..0xa0, ..]
-        | [0xed, 0xa0..=0xff, ..]
-        | [0xf0, 0..0x90, ..]
-        | [0xf4, 0x90..=0xff, ..] => None,
-        [0xe0..=0xef, 0x80..=0xbf, 0x80..=0xbf, ..] => Some(3),
-        [0xf0..=0xf4, 0x80..=0xbf, 0x80..=0xbf, 0x80..=0xbf, ..] => Some(4),
-        _ => None,
-    }
-}
-
-/// The two hexadecimal digits of a byte.
-pub(super) fn hex_digits(byte: u8) -> [u8; 2] {
-    [byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)])
-}
-
 /// Writes bytes or null. The bytes of `also` are escaped too.
 #[inline]
 pub(super) fn write(
@@ -61,34 +41,51 @@ pub(super) fn write(
     bytes: Option<&[u8]>,
     also: &[u8],
 ) -> std::io::Result<()> {
-    let Some(mut rest) = bytes else {
+    let Some(bytes) = bytes else {
         return out.write_all(NULL);
     };
-    let mut at = plain_len(rest, also);
-    while let Some(&byte) = rest.get(at) {
-        if let Some(len) =
-            printable_len(&rest[at..]).filter(|_| also.iter().all(|other| *other != byte))
-        {
-            at += len;
+    let (plain, rest) = bytes.split_at(plain_len(bytes, also));
+    out.write_all(plain)?;
+    for chunk in rest.utf8_chunks() {
+        write_text(out, chunk.valid(), also)?;
+        write_escapes(out, chunk.invalid())?;
+    }
+    Ok(())
+}
+
+fn write_text(out: &mut impl Write, mut text: &str, also: &[u8]) -> std::io::Result<()> {
+    let mut at = 0;
+    while let Some(next) = text[at..].chars().next() {
+        let encoded = &text.as_bytes()[at..at + next.len_utf8()];
+        if next.is_control() || next == '\\' || also.iter().any(|byte| encoded.contains(byte)) {
+            out.write_all(&text.as_bytes()[..at])?;
+            write_escapes(out, encoded)?;
+            (text, at) = (&text[at + encoded.len()..], 0);
         } else {
-            if at > 0 {
-                out.write_all(&rest[..at])?;
-            }
-            let [high, low] = hex_digits(byte);
-            match byte {
-                b'\t' => out.write_all(b"\\t")?,
-                b'\n' => out.write_all(b"\\n")?,
-                b'\r' => out.write_all(b"\\r")?,
-                b'\\' => out.write_all(b"\\\\")?,
-                _ => out.write_all(&[b'\\', b'x', high, low])?,
-            }
-            (rest, at) = (&rest[at + 1..], 0);
+            at += encoded.len();
         }
-        if rest.get(at).is_some_and(u8::is_ascii) {
-            at += plain_len(&rest[at..], also);
+        if text.as_bytes().get(at).is_some_and(u8::is_ascii) {
+            at += plain_len(&text.as_bytes()[at..], also);
         }
     }
-    out.write_all(rest)
+    out.write_all(text.as_bytes())
+}
+
+fn write_escapes(out: &mut impl Write, bytes: &[u8]) -> std::io::Result<()> {
+    for byte in bytes {
+        match byte {
+            b'\t' => out.write_all(b"\\t")?,
+            b'\n' => out.write_all(b"\\n")?,
+            b'\r' => out.write_all(b"\\r")?,
+            b'\\' => out.write_all(b"\\\\")?,
+            _ => {
+                let mut escape = *br"\x00";
+                hex::encode_to_slice([*byte], &mut escape[2..]).map_err(std::io::Error::other)?;
+                out.write_all(&escape)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Reads what [`write`] wrote.
@@ -105,10 +102,11 @@ pub(super) fn read(text: &[u8]) -> Result<Option<Vec<u8>>> {
             Some(b'n') => (b'\n', 2),
             Some(b'r') => (b'\r', 2),
             Some(b'\\') => (b'\\', 2),
-            Some(b'x') => (
-                hex(rest.get(at + 2..at + 4)).ok_or_else(|| bad(rest, at))?,
-                4,
-            ),
+            Some(b'x') => {
+                let digits = rest.get(at + 2..at + 4).unwrap_or_default();
+                let [byte] = <[u8; 1]>::from_hex(digits).map_err(|_| bad(rest, at))?;
+                (byte, 4)
+            }
             _ => return Err(bad(rest, at)),
         };
         bytes.push(byte);
@@ -159,12 +157,6 @@ pub(super) fn read_headers(text: &[u8]) -> Result<OwnHeaders> {
         .collect()
 }
 
-fn hex(digits: Option<&[u8]>) -> Option<u8> {
-    let digits =
-        std::str::from_utf8(digits.filter(|d| d.iter().all(u8::is_ascii_hexdigit))?).ok()?;
-    u8::from_str_radix(digits, 16).ok()
-}
-
 fn bad(text: &[u8], at: usize) -> Error {
     let shown = text.get(at..(at + 4).min(text.len())).unwrap_or_default();
     Error::invalid_argument(format!(
@@ -190,23 +182,22 @@ mod tests {
     }
 
     #[test]
-    fn the_fast_scans_agree_with_their_definitions() {
+    fn the_fast_scan_agrees_with_its_definition() {
         for (byte, at) in (0..=255_u8).flat_map(|byte| (0..19).map(move |at| (byte, at))) {
             let mut text = [b' '; 19];
             text[at] = byte;
             let is_plain = (0x20..0x7f).contains(&byte) && !b"\\,".contains(&byte);
             assert_eq!(plain_len(&text, b",\xc3"), if is_plain { 19 } else { at });
         }
-        for start in 0x8000..=u16::MAX {
-            for end in [[0x80, 0xbf], [0xbf, 0xc0], [0x7f, 0x80]] {
-                let bytes = [start.to_be_bytes(), end].concat();
-                let first = bytes.utf8_chunks().next().unwrap().valid().chars().next();
-                assert_eq!(
-                    printable_len(&bytes),
-                    first.filter(|c| !c.is_control()).map(char::len_utf8)
-                );
-            }
-        }
+    }
+
+    #[test]
+    fn only_controls_and_invalid_bytes_are_escaped() {
+        let mut text = Vec::new();
+        let bytes = b"\xc3\xa9\xc2\x85\xc2\xa0\x7f\xed\xa0\x80a\xc3";
+        write(&mut text, Some(bytes), b"").unwrap();
+        let expected = "\u{e9}\\xc2\\x85\u{a0}\\x7f\\xed\\xa0\\x80a\\xc3";
+        assert_eq!(text, expected.as_bytes());
     }
 
     #[test]

@@ -8,8 +8,9 @@ use klog::unstable::format::batch::BatchHeader;
 use klog::unstable::format::codec::Codec;
 use klog::unstable::format::record::Record;
 
-use super::escape::{hex_digits, plain_len, printable_len};
+use super::escape::plain_len;
 use super::write_number;
+use crate::output::terminal::Escaping;
 
 /// Writes the fields of a record and the closing brace.
 pub(super) fn write(out: &mut impl Write, record: &Record<'_>, batch: &BatchHeader) -> Result<()> {
@@ -61,52 +62,39 @@ pub(super) fn write(out: &mut impl Write, record: &Record<'_>, batch: &BatchHead
 
 /// Completes the name of a field, which depends on the encoding, and writes its value.
 fn finish_field(out: &mut impl Write, bytes: Option<&[u8]>) -> Result<()> {
-    let Some(mut rest) = bytes else {
+    let Some(bytes) = bytes else {
         return out.write_all(br#"":null"#);
     };
-    let mut at = plain_len(rest, b"\"");
-    if at < rest.len() && std::str::from_utf8(&rest[at..]).is_err() {
+    if plain_len(bytes, b"\"") == bytes.len() {
+        out.write_all(br#"":""#)?;
+        out.write_all(bytes)?;
+        return out.write_all(b"\"");
+    }
+    let Ok(text) = str::from_utf8(bytes) else {
         out.write_all(br#"_base64":""#)?;
         let mut encoder = EncoderWriter::new(out, &STANDARD);
-        encoder.write_all(rest)?;
+        encoder.write_all(bytes)?;
         return encoder.finish()?.write_all(b"\"");
+    };
+    out.write_all(br#"":"#)?;
+    // serde_json leaves DEL and the C1 controls as they are, and these are their first bytes.
+    if memchr::memchr2(0x7f, 0xc2, bytes).is_some() {
+        return Ok(serde_json::to_writer(Escaping(out), text)?);
     }
-    out.write_all(br#"":""#)?;
-    while at < rest.len() {
-        if let Some(len) = printable_len(&rest[at..]) {
-            at += len;
-        } else {
-            out.write_all(&rest[..at])?;
-            // The second byte of a C1 control is its code point.
-            at += usize::from(rest[at] == 0xc2);
-            match rest[at] {
-                byte @ (b'"' | b'\\') => out.write_all(&[b'\\', byte])?,
-                byte @ (8..=10 | 12 | 13) => {
-                    out.write_all(&[b'\\', b"btnvfr"[usize::from(byte - 8)]])?;
-                }
-                byte => {
-                    out.write_all(b"\\u00")?;
-                    out.write_all(&hex_digits(byte))?;
-                }
-            }
-            (rest, at) = (&rest[at + 1..], 0);
-        }
-        if rest.get(at).is_some_and(u8::is_ascii) {
-            at += plain_len(&rest[at..], b"\"");
-        }
-    }
-    out.write_all(rest)?;
-    out.write_all(b"\"")
+    Ok(serde_json::to_writer(out, text)?)
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn strings_equal_those_of_serde_json_with_controls_escaped() {
-        let text: String = ('\0'..'\u{900}').chain(['\u{1f600}', '"']).collect();
-        let (mut ours, mut theirs) = (Vec::new(), b"\":".to_vec());
-        super::finish_field(&mut ours, Some(text.as_bytes())).unwrap();
-        serde_json::to_writer(crate::output::terminal::Escaping(&mut theirs), &text).unwrap();
-        assert_eq!(ours, theirs);
+    fn every_character_comes_back_and_no_control_is_printed() {
+        for character in ('\0'..'\u{900}').chain(['\u{1f600}']) {
+            let (text, mut line) = (format!("a{character}"), b"{\"v".to_vec());
+            super::finish_field(&mut line, Some(text.as_bytes())).unwrap();
+            let line = String::from_utf8(line).unwrap() + "}";
+            assert!(!line.contains(char::is_control), "{line:?}");
+            let read: serde_json::Value = serde_json::from_str(&line).unwrap();
+            assert_eq!(read["v"], text);
+        }
     }
 }

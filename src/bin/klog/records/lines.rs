@@ -12,9 +12,6 @@ pub(super) fn content<'a>(
     template: Option<&Template>,
 ) -> Result<&'a [u8]> {
     let expects = |byte| template.is_some_and(|template| template.has_literal(byte));
-    if number == 1 {
-        check_encoding(line, expects(0))?;
-    }
     let mut content = line.strip_suffix(b"\n").unwrap_or(line);
     if template.is_some_and(Template::is_verbatim) {
         if content.ends_with(b"\r") && !expects(b'\r') {
@@ -33,6 +30,11 @@ pub(super) fn content<'a>(
         }
         return Ok(content);
     }
+    if memchr::memchr(0, content).is_some() && !expects(0) {
+        return Err(Error::invalid_argument(
+            r"the line has a NUL byte; escape it, or convert UTF-16 text with `iconv -f UTF-16 -t UTF-8`",
+        ));
+    }
     // Concatenated files have several marks, but in a template a later one may be data.
     if number == 1 || template.is_none() {
         content = content.strip_prefix(BOM).unwrap_or(content);
@@ -49,19 +51,6 @@ pub(super) fn content<'a>(
         ));
     }
     Ok(content)
-}
-
-fn check_encoding(start: &[u8], expects_nul: bool) -> Result<()> {
-    let encoding = match start {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => "UTF-32",
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "UTF-16",
-        [9..=126, 0, 9..=126, 0, ..] | [9..=126, 0, b'\n'] if !expects_nul => "UTF-16LE",
-        [0, 9..=126, 0, 9..=126, ..] if !expects_nul => "UTF-16BE",
-        _ => return Ok(()),
-    };
-    Err(Error::invalid_argument(format!(
-        "the input is {encoding}; convert it with `iconv -f {encoding} -t UTF-8`"
-    )))
 }
 
 /// Such a line is either binary data, or text in an encoding that consumers do not expect.

@@ -3,17 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use csv::{ReaderBuilder, StringRecord};
+use klog::unstable::types::to_usize;
 use klog::{Error, Offset, Result, TopicPartition};
 
 use crate::select;
 
 /// The offsets of a file, by group and partition.
 pub(super) type Listed = BTreeMap<(String, TopicPartition), Option<Offset>>;
-
-struct Field {
-    text: String,
-    is_quoted: bool,
-}
 
 /// Reads rows of `TOPIC,PARTITION,OFFSET`, which need `only`, or of `GROUP,TOPIC,PARTITION,OFFSET`.
 pub(super) fn read(
@@ -27,36 +24,54 @@ pub(super) fn read(
         let line = 1 + before.matches(['\r', '\n']).count();
         Error::invalid_argument(format!("line {line} of {} {why}", path.display()))
     };
-    let mut rest = str::from_utf8(&content).map_err(|e| {
+    let text = str::from_utf8(&content).map_err(|e| {
         invalid(e.valid_up_to(), "is not UTF-8; convert the file with `iconv -f WINDOWS-1252 -t UTF-8`, or with -f UTF-16")
     })?;
-    let mut listed = Listed::new();
+    let mut reader = ReaderBuilder::new()
+        .has_headers(false)
+        .flexible(true)
+        .from_reader(text.as_bytes());
+    let (mut listed, mut record) = (Listed::new(), StringRecord::new());
     loop {
-        rest = rest.trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
-        let Some(line) = rest.split_terminator(['\r', '\n']).next() else {
+        let start = to_usize(reader.position().byte());
+        if !reader
+            .read_record(&mut record)
+            .map_err(|e| invalid(start, &e.to_string()))?
+        {
             return Ok(listed);
+        }
+        let end = to_usize(reader.position().byte());
+        let row =
+            text[start..end].trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
+        let Some(line) = row.split_terminator(['\r', '\n']).next() else {
+            continue;
         };
-        let position = content.len() - rest.len();
-        let refuse = |why: &str| invalid(position, &format!("is {line:?}; {why}"));
+        let refuse = |why: &str| invalid(end - row.len(), &format!("is {line:?}; {why}"));
         let malformed = || {
             refuse("expected GROUP,TOPIC,PARTITION,OFFSET, or TOPIC,PARTITION,OFFSET with --group")
         };
-        let fields = take_row(&mut rest).ok_or_else(malformed)?;
+        let fields: Vec<_> = record.iter().collect();
         let (before, [topic, number, offset]) = fields.split_last_chunk().ok_or_else(malformed)?;
-        let partition =
-            TopicPartition::new(&*topic.text, number.text.parse().map_err(|_| malformed())?);
-        let offset = Offset(offset.text.parse().map_err(|_| malformed())?);
+        let partition = TopicPartition::new(
+            unpadded(topic),
+            unpadded(number).parse().map_err(|_| malformed())?,
+        );
+        let offset = Offset(unpadded(offset).parse().map_err(|_| malformed())?);
         let group = match (before, only) {
             ([], Some(group)) => group,
             ([group], _) => {
                 // A program that quotes every field also quotes its row numbers.
-                let is_deliberate = group.is_quoted && !topic.is_quoted;
-                if looks_garbled(&group.text) && !is_deliberate && !is_known(&group.text) {
+                let is_quoted = text[start..]
+                    .trim_start_matches(['\r', '\n', '\u{feff}'])
+                    .starts_with('"');
+                let is_deliberate = is_quoted && !row.contains(&format!(",\"{topic}\","));
+                let group = if is_quoted { group } else { unpadded(group) };
+                if looks_garbled(group) && !is_deliberate && !is_known(group) {
                     return Err(refuse(
                         "its first field is no known group; remove row numbers and comments, or put only that field in double quotes to create the group",
                     ));
                 }
-                &group.text
+                group
             }
             _ => return Err(malformed()),
         };
@@ -66,30 +81,11 @@ pub(super) fn read(
     }
 }
 
-/// Splits off the fields up to the end of a line. Returns `None` if the quotes are invalid.
-fn take_row(rest: &mut &str) -> Option<Vec<Field>> {
-    let mut fields = Vec::new();
-    loop {
-        *rest = rest.trim_start_matches([' ', '\t']);
-        let mut quoted = Vec::new();
-        while let Some(inside) = rest.strip_prefix('"') {
-            let (part, after) = inside.split_once('"')?;
-            quoted.push(part);
-            *rest = after;
-        }
-        let (plain, after) = rest.split_at(rest.find([',', '\r', '\n']).unwrap_or(rest.len()));
-        let is_quoted = !quoted.is_empty();
-        let text = match plain.trim() {
-            "" => quoted.join("\""),
-            _ if is_quoted => return None,
-            plain => plain.to_owned(),
-        };
-        fields.push(Field { text, is_quoted });
-        *rest = after.strip_prefix(',').unwrap_or(after);
-        if !after.starts_with(',') {
-            return Some(fields);
-        }
-    }
+/// A field without the blanks around it. The crate leaves the quotes of a field that starts with a blank.
+fn unpadded(field: &str) -> &str {
+    field
+        .trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}')
+        .trim_matches('"')
 }
 
 /// Whether a name may be a row number, a comment or the result of a wrong conversion.

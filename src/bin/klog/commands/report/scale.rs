@@ -74,7 +74,7 @@ pub(crate) fn of_powers(from: u32, to: u32, most: usize) -> Vec<Tick> {
         .collect()
 }
 
-/// Ticks between two moments, at full minutes, hours, days, months or years of UTC.
+/// Ticks between two moments, at full minutes, hours, days, months or years of UTC. Times without a date get no label.
 pub(crate) fn of_times(from_ms: i64, to_ms: i64, most: usize) -> Vec<Tick> {
     const STEPS_MS: [i64; 14] = [
         MINUTE_MS,
@@ -104,10 +104,11 @@ pub(crate) fn of_times(from_ms: i64, to_ms: i64, most: usize) -> Vec<Tick> {
         .div_euclid(step)
         .saturating_mul(step);
     while at <= to_ms {
-        let label = if step < DAY_MS && at.rem_euclid(DAY_MS) != 0 {
-            units::clock(at)
-        } else {
-            day_label(at)
+        let is_in_day = step < DAY_MS && at.rem_euclid(DAY_MS) != 0;
+        let label = match units::utc(at) {
+            Some(time) if is_in_day => time.strftime("%R").to_string(),
+            Some(time) => time.strftime("%b %-d").to_string(),
+            None => String::new(),
         };
         ticks.push(Tick {
             at: at as f64,
@@ -122,11 +123,11 @@ pub(crate) fn of_times(from_ms: i64, to_ms: i64, most: usize) -> Vec<Tick> {
 }
 
 fn of_months(from_ms: i64, to_ms: i64, most: i64) -> Vec<Tick> {
-    let month_of = |ms: i64| {
-        let (year, month, _) = units::civil(ms.div_euclid(DAY_MS));
-        year * 12 + month - 1
+    let (Some(from), Some(to)) = (units::utc(from_ms), units::utc(to_ms)) else {
+        return Vec::new();
     };
-    let (first, last) = (month_of(from_ms), month_of(to_ms));
+    let [first, last] =
+        [from, to].map(|time| i64::from(time.year()) * 12 + i64::from(time.month()) - 1);
     let mut step = 1;
     for next in [1, 2, 3, 6, 12]
         .into_iter()
@@ -144,7 +145,7 @@ fn of_months(from_ms: i64, to_ms: i64, most: i64) -> Vec<Tick> {
     let mut month = (first + step - 1).div_euclid(step) * step;
     while month <= last {
         let (year, of_year) = (month.div_euclid(12), month.rem_euclid(12) + 1);
-        let at = units::days_of(year, of_year, 1).saturating_mul(DAY_MS);
+        let at = start_of_day(jiff::civil::date(year as i16, of_year as i8, 1));
         if at >= from_ms {
             ticks.push(Tick {
                 at: at as f64,
@@ -160,13 +161,8 @@ fn of_months(from_ms: i64, to_ms: i64, most: i64) -> Vec<Tick> {
     ticks
 }
 
-fn day_label(ms: i64) -> String {
-    const MONTHS: [&str; 12] = [
-        "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-    ];
-    let (_, month, day) = units::civil(ms.div_euclid(DAY_MS));
-    let name = usize::try_from(month - 1).ok().and_then(|i| MONTHS.get(i));
-    format!("{} {day}", name.unwrap_or(&""))
+fn start_of_day(day: jiff::civil::Date) -> i64 {
+    day.duration_since(units::EPOCH.date()).as_secs() * 1000
 }
 
 /// The smallest of 1, 2 and 5 by a power of ten that is not below `least`.
@@ -293,7 +289,8 @@ mod tests {
 
     #[test]
     fn times_are_split_where_people_split_them() {
-        let at = |y, m, d, minute: i64| units::days_of(y, m, d) * DAY_MS + minute * MINUTE_MS;
+        let at =
+            |y, m, d, minute: i64| start_of_day(jiff::civil::date(y, m, d)) + minute * MINUTE_MS;
         assert_eq!(
             labels(&of_times(at(2026, 1, 5, 7), at(2026, 1, 5, 25), 5)),
             ["00:10", "00:15", "00:20", "00:25"]
