@@ -75,19 +75,19 @@ impl Target {
         let start = staged.copied.start;
         let is_start_early = staged.is_new
             || staged.overwrites
-            || staged.entries.log_start.is_some() && start < layout.shared_below;
+            || staged.state.entries.log_start.is_some() && start < layout.shared_below;
         let store_start = |target: &mut Self| {
             let starts = &mut target.checkpoints.starts;
             starts.set(
                 partition,
-                staged.entries.log_start,
-                staged.entries.log_start.or(Some(start)),
+                staged.state.entries.log_start,
+                staged.state.entries.log_start.or(Some(start)),
             )
         };
         if is_start_early {
             store_start(self)?;
         }
-        let first_dirty = staged.entries.first_dirty;
+        let first_dirty = staged.state.entries.first_dirty;
         if self.checkpoints.first_dirty.get(partition) > first_dirty {
             self.checkpoints
                 .first_dirty
@@ -107,13 +107,13 @@ impl Target {
             fs.rename(dir, &home)?;
             fs.sync_dir(&self.path)?;
         }
-        if staged.kraft.is_none() {
-            let replica = staged.entries.replica;
+        if staged.state.kraft.is_none() {
+            let replica = staged.state.entries.replica;
             self.checkpoints.replicas.set(partition, replica, replica)?;
             self.checkpoints.store_end(
                 partition,
                 info.log_end_offset,
-                staged.entries.high_watermark,
+                staged.state.entries.high_watermark,
             )?;
         }
         self.end_change(&home);
@@ -141,11 +141,11 @@ impl Target {
             end,
             ..
         } = staged.copied;
-        store(fs, &dir.join(epoch_checkpoint::FILE), &staged.epochs)?;
+        store(fs, &dir.join(epoch_checkpoint::FILE), &staged.state.epochs)?;
         // A copy that was opened as a store may have indexed keys that were erased in the source since.
         crate::log::key_files::remove_all(fs, dir)?;
 
-        let shutdown = if was_clean && layout.is_unchanged() && staged.kraft.is_none() {
+        let shutdown = if was_clean && layout.is_unchanged() && staged.state.kraft.is_none() {
             Shutdown::Clean
         } else {
             Shutdown::Unclean
@@ -159,12 +159,12 @@ impl Target {
                 Snapshot::File(staged) => replace_if_different(fs, staged, &path)?,
             }
         }
-        if let Some(extras) = &staged.kraft {
+        if let Some(extras) = &staged.state.kraft {
             extras.install(fs, dir)?;
         }
         create_marker(fs, dir)?;
         let entries = fs.list(dir)?;
-        group_files::store_all(fs, dir, &entries, &staged.commits)?;
+        group_files::store_all(fs, dir, &entries, &staged.state.commits)?;
         fs.sync_dir(dir)?;
         Ok(info)
     }
@@ -210,7 +210,7 @@ fn remove_foreign(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
 /// Stores the ids, the configuration and the writer history. As in the source, they precede the records.
 fn store_identity(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
     let dir = &staged.dir;
-    if let Some(id) = staged.topic_id {
+    if let Some(id) = staged.state.topic_id {
         store(
             fs,
             &dir.join(partition_metadata::FILE),
@@ -218,7 +218,7 @@ fn store_identity(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
         )?;
     }
     let provisional = dir.join(log_properties::NEW_FILE);
-    match &staged.properties {
+    match &staged.state.properties {
         // It is being written, or a power cut came before the first flush. Under this name a load knows that.
         Some(file) if file.is_new && log_properties::parse(&file.content).is_err() => {
             PropertiesFile::remove_id(fs, dir)?;
@@ -231,8 +231,8 @@ fn store_identity(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
         None => PropertiesFile::remove_id(fs, dir)?,
     }
     let path = dir.join(writer_history::FILE);
-    if staged.writers != WriterHistory::default() {
-        store(fs, &path, &staged.writers.write())?;
+    if staged.state.writers != WriterHistory::default() {
+        store(fs, &path, &staged.state.writers.write())?;
     } else if remove_file_if_exists(fs, &path)? {
         fs.sync_dir(dir)?;
     }
@@ -252,7 +252,7 @@ fn store_manifest(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
         wanted.forget_sizes();
     }
     wanted.log_start = wanted.log_start.min(staged.copied.start);
-    wanted.lost.clone_from(&staged.lost);
+    wanted.lost.clone_from(&staged.state.lost);
     if let Some(offsets) = staged.lost_tail.clone() {
         wanted.lost.push(LostSegment {
             offsets,

@@ -1,25 +1,19 @@
 //! Copies what a broker needs besides its partitions: `meta.properties` and the KRaft metadata log.
 
-use std::ffi::OsString;
 use std::path::Path;
 
 use super::install::store;
+use super::state::{KraftFiles, kraft_snapshots};
 use super::{OVERWRITE, Run};
 use crate::error::{Error, Result};
 use crate::format::meta_properties;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, REMOTE_INDEX_CACHE};
-use crate::inspect::verify::kraft::{BOOTSTRAP, QUORUM_STATE, check_snapshot, snapshot_end};
+use crate::inspect::verify::kraft::{BOOTSTRAP, QUORUM_STATE, check_snapshot};
 use crate::inspect::view::View;
 use crate::io::{
     FileSystem, OpenMode, copy_to_file, exists, modes, read_file, remove_file_if_exists,
 };
 use crate::types::TopicPartition;
-
-/// What the metadata log has besides segments.
-pub(super) struct Extras {
-    snapshots: Vec<OsString>,
-    quorum_state: Option<Vec<u8>>,
-}
 
 impl Run<'_> {
     /// Runs after the partitions were copied, so that the metadata knows all of them.
@@ -83,42 +77,27 @@ impl Run<'_> {
     }
 }
 
-fn snapshots(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<OsString>> {
-    let names = fs.list(dir)?.into_iter().map(|entry| entry.name);
-    Ok(names.filter(|name| snapshot_end(name).is_some()).collect())
-}
-
-/// Copies the snapshots into `dir`. They come before the segments, because only they can replace the deleted ones.
-pub(super) fn stage(
-    view: &View<'_>,
-    fs: &dyn FileSystem,
-    dir: &Path,
-    overwrites: bool,
-) -> Result<Extras> {
-    let source = &*view.files;
-    let snapshots = snapshots(source, &view.dir)?;
-    for name in &snapshots {
-        copy_snapshot(
-            source,
-            &view.dir.join(name),
-            fs,
-            &dir.join(name),
-            overwrites,
-        )?;
+impl KraftFiles {
+    /// Copies the snapshots into `dir`. They come before the segments, because only they can replace the deleted ones.
+    pub(super) fn stage(
+        &self,
+        view: &View<'_>,
+        fs: &dyn FileSystem,
+        dir: &Path,
+        overwrites: bool,
+    ) -> Result<()> {
+        for name in &self.snapshots {
+            let (from, to) = (view.dir.join(name), dir.join(name));
+            copy_snapshot(&*view.files, &from, fs, &to, overwrites)?;
+        }
+        fs.sync_dir(dir)
     }
-    fs.sync_dir(dir)?;
-    Ok(Extras {
-        snapshots,
-        quorum_state: read_file(source, &view.dir.join(QUORUM_STATE))?,
-    })
-}
 
-impl Extras {
     pub(super) fn install(&self, fs: &dyn FileSystem, dir: &Path) -> Result<()> {
         if let Some(content) = &self.quorum_state {
             store(fs, &dir.join(QUORUM_STATE), content)?;
         }
-        for old in snapshots(fs, dir)? {
+        for old in kraft_snapshots(fs, dir)? {
             if !self.snapshots.contains(&old) {
                 remove_file_if_exists(fs, &dir.join(old))?;
             }

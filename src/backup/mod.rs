@@ -45,6 +45,7 @@ use crate::types::{Offset, TopicPartition};
 pub(crate) use local::check_is_local;
 use sources::Sources;
 use stage::Staged;
+use state::DirFile;
 use target::Target;
 
 /// How each error names the choice to overwrite.
@@ -368,11 +369,7 @@ impl<'a> Run<'a> {
         let is_atomic = self.copy_logs()?;
         if self.sources.selection.only.is_empty() {
             for from in 0..self.sources.dirs.len() {
-                if let Err(e) = self
-                    .copy_metadata(from)
-                    .and_then(|()| self.copy_store_file(from))
-                    .and_then(|()| self.copy_limit(from))
-                {
+                if let Err(e) = self.copy_dir_files(from) {
                     self.fail(from % self.targets.len(), None, &e);
                 }
             }
@@ -394,6 +391,19 @@ impl<'a> Run<'a> {
             .copied
             .sort_by(|a, b| a.partition.cmp(&b.partition));
         Ok(is_atomic)
+    }
+
+    fn copy_dir_files(&mut self, from: usize) -> Result<()> {
+        for file in DirFile::ALL {
+            match file {
+                DirFile::MetaProperties => self.copy_metadata(from)?,
+                // These are copied with the broker's metadata, and with the logs.
+                DirFile::Bootstrap | DirFile::AtomicWrites => {}
+                DirFile::Store => self.copy_store_file(from)?,
+                DirFile::Limit => self.copy_limit(from)?,
+            }
+        }
+        Ok(())
     }
 
     /// Makes the copy of a store a store with the same size limit and identity. After a failure the target may be another store, and keeps its own.

@@ -9,16 +9,15 @@ use super::compare::{Existing, Layout, Part, Prefix, Verified};
 use super::continuity::{Extent, Shortfall, shortfall};
 use super::deleted::Replaced;
 use super::sources::lost_tail;
-use super::state::{Entries, commits, epochs, snapshots};
+use super::state::{LogState, SnapshotSource};
 use super::target::{STAGED, TAIL, Target};
-use super::{Copied, OVERWRITE, Run, failure, kraft, shortened, transactions};
+use super::{Copied, OVERWRITE, Run, failure, shortened, transactions};
 use crate::config::{LogConfig, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::manifest::LostSegment;
-use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
-use crate::format::uuid::Uuid;
-use crate::format::writer_history::{WriterHistory, WrittenBy};
-use crate::format::{epoch_checkpoint, partition_metadata, store_file};
+use crate::format::names::SegmentFileKind;
+use crate::format::writer_history::WrittenBy;
+use crate::format::{partition_metadata, store_file};
 use crate::inspect::view::View;
 use crate::io::{
     FileIdentity, FileSystem, ManualClock, OverlayFs, SMALL_FILE_BYTES_MAX, copy_to_file, exists,
@@ -27,9 +26,8 @@ use crate::io::{
 use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 use crate::log::shell_word;
 use crate::log::{
-    DirHealth, Finding, FindingKind, HighWatermark, LoadOptions, Log, LogPlace, PropertiesFile,
-    Shutdown, check_link, group_files, manifest_file, open_all, proven_end, read_writer_history,
-    settle_swaps,
+    DirHealth, Finding, FindingKind, HighWatermark, LoadOptions, Log, LogPlace, Shutdown,
+    check_link, manifest_file, open_all, proven_end, read_writer_history, settle_swaps,
 };
 use crate::manager::{check_topic_case, stored_log_id};
 use crate::segment::{Segment, path_of};
@@ -51,20 +49,11 @@ pub(super) struct Staged {
     pub(super) layout: Layout,
     pub(super) source: u32,
     pub(super) config: Arc<LogConfig>,
-    pub(super) entries: Entries,
-    pub(super) topic_id: Option<Uuid>,
-    pub(super) properties: Option<PropertiesFile>,
-    pub(super) writers: WriterHistory,
-    /// The source's losses, so that the copy is not compared with them again.
-    pub(super) lost: Vec<LostSegment>,
+    /// Its `snapshots` have moved to the field below.
+    pub(super) state: LogState,
     /// The offsets that only the source's recovery point shows as lost. The copy's own recovery point is its end.
     pub(super) lost_tail: Option<Range<Offset>>,
-    pub(super) commits: group_files::Commits,
-    pub(super) epochs: Vec<u8>,
-    /// The producer snapshots for the first and last segments and the log end offset. Replaying the copy would forget the producers
-    /// whose batches were deleted.
     pub(super) snapshots: Vec<(Offset, Snapshot)>,
-    pub(super) kraft: Option<kraft::Extras>,
 }
 
 /// A larger snapshot is staged in a file. A smaller one costs no write if the copy has it already.
@@ -197,12 +186,12 @@ impl Run<'_> {
             target.discard(partition);
             return staged.map(|_| None);
         };
-        let loss = describe_losses(&staged.lost).map(|text| (FindingKind::Failed, text));
+        let loss = describe_losses(&staged.state.lost).map(|text| (FindingKind::Failed, text));
         let notes = notes
             .notes
             .into_iter()
             .chain(loss)
-            .filter(|_| staged.kraft.is_none());
+            .filter(|_| staged.state.kraft.is_none());
         self.done.findings.extend(notes.map(|(kind, text)| Finding {
             kind,
             dir: root.clone(),
@@ -295,13 +284,14 @@ impl<'a> Stager<'a> {
     }
 
     fn attempt(&mut self, view: &View<'_>, log: &Log) -> Result<Staged> {
-        let (fs, source) = (&*self.target.fs, &*view.files);
-        let commits = commits(view, log)?;
+        let fs = &*self.target.fs;
+        let mut state = LogState::read(view, log)?;
         let prefix = Prefix::of(log, &self.held, &mut self.verified)?;
-        // After the view was taken, so that it includes whatever that lacks.
-        let lost = lost_segments(view.files.base(), &view.dir, Evidence::LeftoverIndexes)?;
+        if prefix.corruption.is_some() {
+            state.limit_to(view, log, prefix.start..prefix.end)?;
+        }
         let lost_tail = lost_tail(view, log)?;
-        let overwrites = self.approve(view, log, &prefix, &lost, lost_tail.as_ref())?;
+        let overwrites = self.approve(view, log, &prefix, &state.lost, lost_tail.as_ref())?;
         let layout = prefix.layout(&self.held, overwrites);
         if self.is_new {
             fs.create_dir_with_mode(&self.dir, modes::of_copy_in(fs, &self.target.path)?)?;
@@ -325,7 +315,10 @@ impl<'a> Stager<'a> {
             copied.segments_copied += 1;
             copied.bytes_copied += part.read.valid_bytes - from;
         }
-        let is_kraft = *self.partition.topic == *CLUSTER_METADATA_TOPIC;
+        let snapshots = self.write_snapshots(log, std::mem::take(&mut state.snapshots))?;
+        if let Some(kraft) = &state.kraft {
+            kraft.stage(view, fs, &self.dir, self.may_overwrite)?;
+        }
         Ok(Staged {
             copied,
             dir: self.dir.clone(),
@@ -335,21 +328,9 @@ impl<'a> Stager<'a> {
             layout,
             source: self.source,
             config: log.config(),
-            entries: Entries::of(view, log, prefix.start..prefix.end),
-            topic_id: log.topic_id(),
-            properties: PropertiesFile::read(source, &view.dir)?,
-            writers: read_writer_history(source, &view.dir)?,
-            lost,
+            state,
             lost_tail,
-            commits,
-            epochs: epoch_checkpoint::write(&epochs(view, log, prefix.start)?),
-            snapshots: match prefix.corruption {
-                None => self.write_snapshots(view, log)?,
-                Some(_) => Vec::new(),
-            },
-            kraft: is_kraft
-                .then(|| kraft::stage(view, fs, &self.dir, self.may_overwrite))
-                .transpose()?,
+            snapshots,
             corruption: prefix.corruption,
         })
     }
@@ -365,9 +346,13 @@ impl<'a> Stager<'a> {
         Ok(())
     }
 
-    fn write_snapshots(&self, view: &View<'_>, log: &Log) -> Result<Vec<(Offset, Snapshot)>> {
+    fn write_snapshots(
+        &self,
+        log: &Log,
+        sources: Vec<SnapshotSource>,
+    ) -> Result<Vec<(Offset, Snapshot)>> {
         let (fs, mut staged) = (&*self.target.fs, Vec::new());
-        for (offset, own) in snapshots(view, log)? {
+        for (offset, own) in sources {
             let path = staged_path(&self.dir, offset, &format!("snapshot.{STAGED}"));
             match own {
                 Some(file) if file.len()? <= HELD_BYTES_MAX => {

@@ -1,20 +1,126 @@
-//! What a backup takes from a loaded log besides its segments. All of it must fit the records that the backup has.
+//! The one list of what a backup takes besides segments. All of it must fit the records that the backup has.
+//!
+//! A copy (`stage.rs`) and an archive (`archive/`) each write it in their own way, because they treat a damaged source differently.
 
 use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::Result;
 use crate::format::commit_identity::CommitIdentity;
-use crate::format::epoch_checkpoint::EpochEntry;
-use crate::format::names::SegmentFileKind;
-use crate::format::snapshot;
+use crate::format::epoch_checkpoint::{self, EpochEntry};
+use crate::format::manifest::LostSegment;
+use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
+use crate::format::uuid::Uuid;
+use crate::format::writer_history::WriterHistory;
+use crate::format::{dir_limit, journal, meta_properties, snapshot, store_file};
+use crate::inspect::verify::kraft::{BOOTSTRAP, QUORUM_STATE, snapshot_end};
 use crate::inspect::view::View;
-use crate::io::{File, open_bounded};
-use crate::log::{Log, group_files, incomplete_snapshots};
+use crate::io::{File, FileSystem, open_bounded, read_file};
+use crate::log::manifest_file::{Evidence, lost_segments};
+use crate::log::{Log, PropertiesFile, group_files, incomplete_snapshots, read_writer_history};
 use crate::segment::{Consumer, Scanned, path_of};
 use crate::state::epochs::EpochCache;
 use crate::types::Offset;
+
+/// The files of a log directory, apart from the checkpoints.
+#[derive(Clone, Copy)]
+pub(super) enum DirFile {
+    MetaProperties,
+    Bootstrap,
+    AtomicWrites,
+    Store,
+    Limit,
+}
+
+impl DirFile {
+    pub(super) const ALL: [Self; 5] = [
+        Self::MetaProperties,
+        Self::Bootstrap,
+        Self::AtomicWrites,
+        Self::Store,
+        Self::Limit,
+    ];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::MetaProperties => meta_properties::FILE,
+            Self::Bootstrap => BOOTSTRAP,
+            Self::AtomicWrites => journal::USED_FILE,
+            Self::Store => store_file::FILE,
+            Self::Limit => dir_limit::FILE,
+        }
+    }
+}
+
+/// The small files of a log, and its checkpoint entries.
+pub(super) struct LogState {
+    pub(super) commits: group_files::Commits,
+    /// The source's losses, so that the backup is not taken for complete.
+    pub(super) lost: Vec<LostSegment>,
+    pub(super) entries: Entries,
+    pub(super) topic_id: Option<Uuid>,
+    pub(super) properties: Option<PropertiesFile>,
+    pub(super) writers: WriterHistory,
+    /// The content of the leader epoch checkpoint.
+    pub(super) epochs: Vec<u8>,
+    /// Replaying the backup would forget the producers whose batches were deleted.
+    pub(super) snapshots: Vec<SnapshotSource>,
+    /// Present for KRaft's metadata log.
+    pub(super) kraft: Option<KraftFiles>,
+}
+
+impl LogState {
+    /// Must directly follow the loading of `log`. Later commits could be ahead of the records that the backup has of other logs.
+    pub(super) fn read(view: &View<'_>, log: &Log) -> Result<Self> {
+        let (fs, dir) = (&*view.files, &view.dir);
+        let mut kraft = None;
+        if *log.partition().topic == *CLUSTER_METADATA_TOPIC {
+            kraft = Some(KraftFiles {
+                snapshots: kraft_snapshots(fs, dir)?,
+                quorum_state: read_file(fs, &dir.join(QUORUM_STATE))?,
+            });
+        }
+        Ok(Self {
+            commits: commits(view, log)?,
+            // After the view was taken, so that it includes whatever that lacks.
+            lost: lost_segments(view.files.base(), dir, Evidence::LeftoverIndexes)?,
+            entries: Entries::of(view, log, log.start_offset()..log.end_offset()),
+            topic_id: log.topic_id(),
+            properties: PropertiesFile::read(fs, dir)?,
+            writers: read_writer_history(fs, dir)?,
+            epochs: epoch_checkpoint::write(&epochs(view, log, log.start_offset())?),
+            snapshots: snapshots(view, log)?,
+            kraft,
+        })
+    }
+
+    /// Fits the state to a backup that has only these `offsets`, because it ends at corruption.
+    pub(super) fn limit_to(
+        &mut self,
+        view: &View<'_>,
+        log: &Log,
+        offsets: Range<Offset>,
+    ) -> Result<()> {
+        self.epochs = epoch_checkpoint::write(&epochs(view, log, offsets.start)?);
+        self.entries = Entries::of(view, log, offsets);
+        self.snapshots.clear();
+        Ok(())
+    }
+}
+
+/// What the metadata log has besides the files of any log.
+pub(super) struct KraftFiles {
+    pub(super) snapshots: Vec<OsString>,
+    pub(super) quorum_state: Option<Vec<u8>>,
+}
+
+pub(super) fn kraft_snapshots(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<OsString>> {
+    let names = fs.list(dir)?.into_iter().map(|entry| entry.name);
+    Ok(names.filter(|name| snapshot_end(name).is_some()).collect())
+}
 
 /// A log's entries in the checkpoints of its directory.
 pub(super) struct Entries {
@@ -27,7 +133,7 @@ pub(super) struct Entries {
 
 impl Entries {
     /// The entries for a backup that has these `offsets` of `log`.
-    pub(super) fn of(view: &View<'_>, log: &Log, offsets: Range<Offset>) -> Self {
+    fn of(view: &View<'_>, log: &Log, offsets: Range<Offset>) -> Self {
         let facts = &view.facts;
         let first = log
             .segments()
@@ -53,7 +159,7 @@ pub(super) type SnapshotSource = (Offset, Option<Arc<dyn File>>);
 
 /// The producer snapshots for the first and last segments and the log end offset. The source's own are used if they are intact. After the
 /// loss of the log start offset, they may lack transactions.
-pub(super) fn snapshots(view: &View<'_>, log: &Log) -> Result<Vec<SnapshotSource>> {
+fn snapshots(view: &View<'_>, log: &Log) -> Result<Vec<SnapshotSource>> {
     let (end, mut found) = (log.end_offset(), Vec::new());
     let incomplete = if view.facts.has_lost_log_starts {
         incomplete_snapshots(&*view.files, &view.dir, log.segments().as_slice())?
@@ -81,7 +187,7 @@ pub(super) fn snapshots(view: &View<'_>, log: &Log) -> Result<Vec<SnapshotSource
 }
 
 /// The commits in the group files. A consumer may already have passed the end of the view.
-pub(super) fn commits(view: &View<'_>, log: &Log) -> Result<group_files::Commits> {
+fn commits(view: &View<'_>, log: &Log) -> Result<group_files::Commits> {
     let (mut commits, end) = (
         group_files::read_all(&*view.files, &view.dir)?,
         log.end_offset(),
@@ -102,7 +208,7 @@ pub(super) fn commits(view: &View<'_>, log: &Log) -> Result<group_files::Commits
 }
 
 /// The leader epochs from the offset `start` on. An owner that deletes records may already have trimmed its own further.
-pub(super) fn epochs(view: &View<'_>, log: &Log, start: Offset) -> Result<Vec<EpochEntry>> {
+fn epochs(view: &View<'_>, log: &Log, start: Offset) -> Result<Vec<EpochEntry>> {
     let own = log.epochs();
     let known_from = own.first().map(|first| first.start_offset);
     let Some(known_from) = known_from.filter(|from| *from > start && !view.facts.is_clean) else {

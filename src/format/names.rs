@@ -1,7 +1,6 @@
 //! Names of files and directories. Implements records.md 11.6, 11.9-11.11, manager.md 2.6, 2.7, log.md 8.1.
 
 use std::ffi::OsStr;
-use std::fmt::Write as _;
 
 use super::uuid::Uuid;
 use crate::error::{Error, ErrorKind, Result};

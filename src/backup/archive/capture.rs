@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::capture_log::{CapturedLog, Content, capture_log, corruption_in};
 use crate::backup::instant::Bounds;
 use crate::backup::sources::Sources;
+use crate::backup::state::DirFile;
 use crate::backup::{ROUNDS_MAX, failure, has_positions};
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
@@ -16,8 +17,8 @@ use crate::format::names::{
     CLUSTER_METADATA_TOPIC, REMOTE_INDEX_CACHE, SegmentFile, SegmentFileKind,
 };
 use crate::format::store_file::StoreFile;
-use crate::format::{dir_limit, incomplete, meta_properties, store_file};
-use crate::inspect::verify::kraft::{BOOTSTRAP, check_snapshot};
+use crate::format::{dir_limit, incomplete, meta_properties};
+use crate::inspect::verify::kraft::check_snapshot;
 use crate::inspect::view::{holders, partitions};
 use crate::inspect::{Selection, ensure_is_dir};
 use crate::io::{EntryKind, FileSystem, absolute, exists, make_room_for_files, read_file};
@@ -167,22 +168,17 @@ impl Capture {
         let log_starts = checkpoint::parse(&log_starts);
         let mut damage = Vec::from_iter(corruption_in(LOG_START_FILE.as_ref(), log_starts));
         let mut files = Vec::new();
-        for name in [
-            meta_properties::FILE,
-            BOOTSTRAP,
-            USED_FILE,
-            store_file::FILE,
-            dir_limit::FILE,
-        ] {
+        for file in DirFile::ALL {
+            let name = file.name();
             let Some(content) = read_file(fs, &path.join(name))? else {
                 continue;
             };
-            let checked = match name {
-                meta_properties::FILE => meta_properties::parse(&content).map(drop),
-                store_file::FILE => StoreFile::parse(&content).map(drop),
-                dir_limit::FILE => dir_limit::parse(&content).map(drop),
-                BOOTSTRAP => check_snapshot(fs, &path.join(name)),
-                _ => Ok(()),
+            let checked = match file {
+                DirFile::MetaProperties => meta_properties::parse(&content).map(drop),
+                DirFile::Bootstrap => check_snapshot(fs, &path.join(name)),
+                DirFile::AtomicWrites => Ok(()),
+                DirFile::Store => StoreFile::parse(&content).map(drop),
+                DirFile::Limit => dir_limit::parse(&content).map(drop),
             };
             damage.extend(corruption_in(name.as_ref(), checked));
             files.push((name.to_owned(), Content::Memory(content)));

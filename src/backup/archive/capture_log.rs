@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::backup::sources::Sources;
-use crate::backup::state::{Entries, commits, epochs, snapshots};
+use crate::backup::state::{Entries, KraftFiles, LogState, SnapshotSource};
 use crate::backup::{failure, transactions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::crc::crc32c;
@@ -17,13 +17,13 @@ use crate::format::names::{
 };
 use crate::format::writer_history::{self, WriterHistory};
 use crate::format::{epoch_checkpoint, log_properties, partition_metadata};
-use crate::inspect::verify::kraft::{QUORUM_STATE, check_snapshot, snapshot_end};
+use crate::inspect::verify::kraft::{QUORUM_STATE, check_snapshot};
 use crate::inspect::view::{Lineage, View};
 use crate::io::{
     EntryKind, File, FileSystem, OpenMode, OverlayFs, SMALL_FILE_BYTES_MAX, read_file,
 };
-use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
-use crate::log::{Finding, FindingKind, Log, PropertiesFile, read_writer_history, with_limits};
+use crate::log::manifest_file::describe_losses;
+use crate::log::{Finding, FindingKind, Log, PropertiesFile, with_limits};
 use crate::types::{Offset, ProducerId, TimestampMs, TopicPartition, to_usize};
 
 /// How much of a file's end is compared to detect a truncation.
@@ -212,31 +212,41 @@ impl CapturedLog {
         has_lost_ends: bool,
         unpooled: &Arc<dyn FileSystem>,
     ) -> Result<Vec<Error>> {
-        let offsets = log.start_offset()..log.end_offset();
-        self.end = offsets.end;
-        // After the view was taken, so that it includes whatever that lacks.
-        let lost = lost_segments(view.files.base(), &view.dir, Evidence::LeftoverIndexes)?;
-        self.add_segments(view, log, &lost)?;
-        let mut damage = self.add_identity(view)?;
-        let epochs = epoch_checkpoint::write(&epochs(view, log, offsets.start)?);
+        // Without `..`, so that a new field cannot be forgotten here. The topic id is taken as its file, which may be corrupt.
+        let LogState {
+            commits,
+            lost,
+            entries,
+            topic_id: _,
+            properties,
+            writers,
+            epochs,
+            snapshots,
+            kraft,
+        } = LogState::read(view, log)?;
+        self.end = log.end_offset();
+        self.add_segments(view, log, &lost, &writers)?;
+        let mut damage = self.add_ids(view, properties)?;
+        if writers != WriterHistory::default() {
+            self.add(writer_history::FILE, writers.write());
+        }
         self.add(epoch_checkpoint::FILE, epochs);
-        self.add_producer_snapshots(view, log, unpooled)?;
-        for (group, slot) in commits(view, log)? {
+        self.add_producer_snapshots(log, snapshots, unpooled)?;
+        for (group, slot) in commits {
             if let Some(name) = group_file::name(&group) {
                 // A file of zeros holds no commit.
                 let empty = || vec![0; group_file::FILE_BYTES];
                 self.add(&name, slot.as_ref().map_or_else(empty, Slot::write_file));
             }
         }
-        if self.is_metadata_log() {
-            damage.extend(self.add_metadata_files(view, &**unpooled)?);
+        if let Some(kraft) = kraft {
+            damage.extend(self.add_kraft_files(view, kraft, &**unpooled)?);
             return Ok(damage);
         }
         self.checkpoints = Some(CheckpointEntries {
             // A higher one shows a loss, also in the restored directory.
-            recovery_point: Some(offsets.end)
-                .max(view.facts.recovery_point.filter(|_| has_lost_ends)),
-            others: Entries::of(view, log, offsets),
+            recovery_point: Some(self.end).max(view.facts.recovery_point.filter(|_| has_lost_ends)),
+            others: entries,
         });
         damage.extend(describe_losses(&lost).map(|text| Error::new(ErrorKind::CorruptState, text)));
         if !lost.is_empty() {
@@ -249,9 +259,14 @@ impl CapturedLog {
         Ok(damage)
     }
 
-    fn add_segments(&mut self, view: &View<'_>, log: &Log, lost: &[LostSegment]) -> Result<()> {
+    fn add_segments(
+        &mut self,
+        view: &View<'_>,
+        log: &Log,
+        lost: &[LostSegment],
+        writers: &WriterHistory,
+    ) -> Result<()> {
         let is_compacted = view.facts.first_dirty.is_some() || log.config().cleanup_policy.compact;
-        let writers = read_writer_history(&*view.files, &view.dir)?;
         for (segment, limit) in with_limits(log.segments().as_slice(), log.end_offset()) {
             let base = segment.base_offset();
             let name = SegmentFile::live(base, SegmentFileKind::Log).name();
@@ -272,15 +287,19 @@ impl CapturedLog {
         Ok(())
     }
 
-    /// Adds the ids, the configuration and the writer history. Returns the errors of corrupt files, which no load can rebuild.
-    fn add_identity(&mut self, view: &View<'_>) -> Result<Vec<Error>> {
+    /// Adds the ids and the configuration. Returns the errors of corrupt files, which no load can rebuild.
+    fn add_ids(
+        &mut self,
+        view: &View<'_>,
+        properties: Option<PropertiesFile>,
+    ) -> Result<Vec<Error>> {
         let mut damage = Vec::new();
         let path = view.dir.join(partition_metadata::FILE);
         if let Some(content) = read_file(&*view.files, &path)? {
             damage.extend(corruption_in(&path, partition_metadata::parse(&content)));
             self.add(partition_metadata::FILE, content);
         }
-        if let Some(file) = PropertiesFile::read(&*view.files, &view.dir)? {
+        if let Some(file) = properties {
             let parsed = log_properties::parse(&file.content);
             // It is being written, or a power cut came before the first flush. Under its provisional name a load knows that.
             if file.is_new && parsed.is_err() {
@@ -290,24 +309,20 @@ impl CapturedLog {
                 self.add(log_properties::FILE, file.content);
             }
         }
-        let writers = read_writer_history(&*view.files, &view.dir)?;
-        if writers != WriterHistory::default() {
-            self.add(writer_history::FILE, writers.write());
-        }
         Ok(damage)
     }
 
     fn add_producer_snapshots(
         &mut self,
-        view: &View<'_>,
         log: &Log,
+        snapshots: Vec<SnapshotSource>,
         base: &Arc<dyn FileSystem>,
     ) -> Result<()> {
-        for (offset, own) in snapshots(view, log)? {
+        for (offset, own) in snapshots {
             let name = SegmentFile::live(offset, SegmentFileKind::Snapshot).name();
             let file = match own {
                 Some(file) => file,
-                None => snapshot_in_memory(log, base, &view.dir.join(&name))?,
+                None => snapshot_in_memory(log, base, &self.dir.join(&name))?,
             };
             let mut content = vec![0; to_usize(file.len()?)];
             file.read_at(&mut content, 0)?;
@@ -317,22 +332,21 @@ impl CapturedLog {
     }
 
     /// Adds the metadata log's own snapshots and its quorum state. Returns the errors of corrupt snapshots.
-    fn add_metadata_files(
+    fn add_kraft_files(
         &mut self,
         view: &View<'_>,
+        kraft: KraftFiles,
         unpooled: &dyn FileSystem,
     ) -> Result<Vec<Error>> {
         let mut damage = Vec::new();
-        for entry in view.files.list(&view.dir)? {
-            if snapshot_end(&entry.name).is_some() {
-                match check_snapshot(&*view.files, &view.dir.join(&entry.name)) {
-                    Err(e) if is_damage(&e) => damage.push(e),
-                    checked => checked?,
-                }
-                self.add_whole_file(unpooled, &entry.name)?;
+        for name in &kraft.snapshots {
+            match check_snapshot(&*view.files, &view.dir.join(name)) {
+                Err(e) if is_damage(&e) => damage.push(e),
+                checked => checked?,
             }
+            self.add_whole_file(unpooled, name)?;
         }
-        if let Some(content) = read_file(&*view.files, &view.dir.join(QUORUM_STATE))? {
+        if let Some(content) = kraft.quorum_state {
             self.add(QUORUM_STATE, content);
         }
         Ok(damage)

@@ -7,33 +7,31 @@ use std::path::PathBuf;
 
 use super::{EntryHeader, PIECE_BYTES, Summary};
 use crate::backup::failure;
+use crate::backup::state::DirFile;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{
     CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE, REPLICA_FILE,
 };
 use crate::format::crc::crc32c_append;
+use crate::format::incomplete;
 use crate::format::inventory::{self, Inventory, Item};
-use crate::format::journal::USED_FILE;
 use crate::format::names::{MAX_NAME_BYTES, REMOTE_INDEX_CACHE, parse_topic_partition};
-use crate::format::{dir_limit, incomplete, meta_properties, store_file};
-use crate::inspect::verify::kraft::BOOTSTRAP;
 use crate::io::{EntryKind, File};
 use crate::types::{TopicPartition, to_usize};
 
-/// The files that an archive may have directly in a log directory.
-const DIR_FILES: [&str; 11] = [
-    RECOVERY_POINT_FILE,
-    REPLICA_FILE,
-    LOG_START_FILE,
-    CLEANER_FILE,
-    HIGH_WATERMARK_FILE,
-    meta_properties::FILE,
-    BOOTSTRAP,
-    USED_FILE,
-    store_file::FILE,
-    dir_limit::FILE,
-    incomplete::FILE,
-];
+/// Whether an archive may have this file directly in a log directory.
+fn is_dir_file(name: &str) -> bool {
+    let checkpoints = [
+        RECOVERY_POINT_FILE,
+        REPLICA_FILE,
+        LOG_START_FILE,
+        CLEANER_FILE,
+        HIGH_WATERMARK_FILE,
+    ];
+    checkpoints.contains(&name)
+        || name == incomplete::FILE
+        || DirFile::ALL.map(DirFile::name).contains(&name)
+}
 
 /// An inventory is read into memory, so its size is limited by the entries that it lists.
 const INVENTORY_BYTES_BASE: u64 = 8 << 20;
@@ -138,7 +136,7 @@ impl Receiver {
                 return Ok(Place::Root);
             }
             ([_, name], EntryKind::Dir) => is_log_folder(name) || *name == REMOTE_INDEX_CACHE,
-            ([_, name], EntryKind::File) => DIR_FILES.contains(name),
+            ([_, name], EntryKind::File) => is_dir_file(name),
             ([_, folder, name], EntryKind::File) => is_log_folder(folder) && is_plain_name(name),
             _ => false,
         };
