@@ -12,7 +12,7 @@ use std::thread::JoinHandle;
 use crate::backup::BackupOptions;
 use crate::config::ConfigSet;
 use crate::error::{Error, ErrorKind, Result};
-use crate::inspect::verify::{Severity, verify};
+use crate::inspect::verify::Severity;
 use crate::inspect::{Selection, check_level, ensure_is_dir};
 use crate::io::sync::Mutex;
 use crate::io::{
@@ -109,7 +109,7 @@ impl Job {
     /// finding with the status CORRUPT_MESSAGE, and a harmless oddity is [`FindingKind::Ignored`].
     pub fn verify(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Self> {
         Self::start(fs, dir, |fs, dir| {
-            let verdict = verify(&*crate::inspect::pooled(fs), dir, None)?;
+            let verdict = Selection::in_dir(dir, None).verify(&*crate::inspect::pooled(fs))?;
             let finding = |is_damage: bool, partition, text| Finding {
                 kind: if is_damage {
                     FindingKind::Failed

@@ -38,13 +38,8 @@ pub struct Taken {
     pub allocated_bytes: u64,
 }
 
-/// Looks at the names and sizes of all files of a log directory and of the directories in it. Nothing is read.
-pub fn disk_use(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<FileUse, Taken>> {
-    Selection::in_dir(dir, None).disk_use(fs)
-}
-
 impl Selection {
-    /// The sum of [`disk_use`] over the directories.
+    /// Sums up the sizes of all files in the directories, by their use. Nothing is read.
     pub fn disk_use(&self, fs: &dyn FileSystem) -> Result<BTreeMap<FileUse, Taken>> {
         let mut sum = BTreeMap::new();
         self.dirs

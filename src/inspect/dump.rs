@@ -45,7 +45,12 @@ pub fn dump(
     let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(options.now));
     ensure_is_dir(&**base, dir)?;
     let head = head(&**base, dir)?;
-    let look = Look::at(base, &clock, dir, options.only.as_ref(), &options.config)?;
+    let look = Look::of(
+        base,
+        &clock,
+        &super::Selection::in_dir(dir, &options.only),
+        &options.config,
+    )?;
     let entries = entries_in_order(&look, options.only.as_ref());
     if let (Some(only), true) = (&options.only, entries.is_empty()) {
         return Err(look

@@ -1,7 +1,7 @@
 //! One line a log: what `klog ls` prints.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::{Look, Selection};
@@ -46,17 +46,8 @@ impl fmt::Display for LogLine {
     }
 }
 
-/// Every log of a directory as a load would leave it, by topic, then partition, and what loading found.
-pub fn list_logs(
-    base: &Arc<dyn FileSystem>,
-    dir: &Path,
-    config: &Arc<Resolved>,
-) -> Result<(Vec<LogLine>, Vec<Finding>)> {
-    Selection::in_dir(dir, None).list(base, config)
-}
-
 impl Selection {
-    /// As [`list_logs`], for the selected logs.
+    /// Returns the logs as a load would leave them, by topic and partition, and what loading has found.
     pub fn list(
         &self,
         base: &Arc<dyn FileSystem>,

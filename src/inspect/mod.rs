@@ -10,7 +10,7 @@ mod groups;
 pub(crate) mod inventory;
 mod level;
 mod list;
-mod preview;
+mod retention;
 mod selection;
 mod space;
 pub mod stat;
@@ -20,12 +20,12 @@ pub mod verify;
 pub(crate) mod view;
 
 pub use batch_text::Print;
-pub use disk_use::{FileUse, Taken, disk_use};
+pub use disk_use::{FileUse, Taken};
 pub use dump::{DumpOptions, dump, log_text};
 pub use groups::{compacted_below, group_file, has_consumer, holding_groups};
 pub use level::check_level;
-pub use list::{LogLine, list_logs};
-pub use preview::{explain_retention, preview};
+pub use list::LogLine;
+pub use retention::explain_retention;
 pub use selection::Selection;
 pub use space::{LimitUse, explain_limit, limit_use};
 pub use state_lines::{
@@ -45,7 +45,6 @@ use crate::io::{
 };
 use crate::log::{Custody, Finding, FindingKind, Log};
 use crate::manager::{FailedLog, Manager, ManagerOptions, check_restored};
-use crate::types::TopicPartition;
 
 /// How often a directory is looked at whose files go away meanwhile.
 const LOOKS_MAX: usize = 5;
@@ -57,18 +56,8 @@ struct Look {
 }
 
 impl Look {
-    /// Looks at `dir`, or at one log of it. A live owner may remove or cut files between our listing and our reading; then
-    /// another look finds the directory in order.
-    fn at(
-        base: &Arc<dyn FileSystem>,
-        clock: &Arc<dyn Clock>,
-        dir: &Path,
-        only: Option<&TopicPartition>,
-        config: &Arc<Resolved>,
-    ) -> Result<Self> {
-        Self::of(base, clock, &Selection::in_dir(dir, only), config)
-    }
-
+    /// Loads the selected logs. A running owner may remove or truncate files between the listing and the reading, so this may take
+    /// several attempts.
     fn of(
         base: &Arc<dyn FileSystem>,
         clock: &Arc<dyn Clock>,
@@ -163,16 +152,6 @@ impl Look {
         }
         findings
     }
-}
-
-/// A file system for reading in which `dir` has only these of its logs, or all if none is named: a question about one log costs
-/// nothing of the others, each of which a load beside a live broker would recover.
-pub fn narrowed(
-    base: &Arc<dyn FileSystem>,
-    dir: &Path,
-    only: &[TopicPartition],
-) -> Result<Arc<dyn FileSystem>> {
-    Selection::in_dir(dir, only).narrow(base)
 }
 
 /// The options for a manager that inspects, copies or repairs logs. `config` may be that of the program that owns them, but

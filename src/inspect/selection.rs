@@ -65,7 +65,7 @@ impl Selection {
     }
 
     /// A file system that hides the other logs.
-    pub(crate) fn narrow(&self, base: &Arc<dyn FileSystem>) -> Result<Arc<dyn FileSystem>> {
+    pub fn narrow(&self, base: &Arc<dyn FileSystem>) -> Result<Arc<dyn FileSystem>> {
         self.dirs
             .iter()
             .try_for_each(|dir| ensure_is_dir(&**base, dir))?;

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::unstable::inspect::verify::{Severity, verify};
+use klog::unstable::inspect::Selection;
+use klog::unstable::inspect::verify::Severity;
 use klog::unstable::io::create_dir_all;
 use klog::{Manager, ManagerOptions, Offset, SimFs, Task, TopicPartition};
 
@@ -65,7 +66,11 @@ fn no_power_cut_needs_a_repair() {
         for (index, moment) in disk.take_moments().iter().enumerate() {
             let crashed = Arc::new(moment.after_power_cut(random.u64()));
             let mut alarm = |text| alarms.push(format!("round {round}, moment {index}: {text}"));
-            for flaw in verify(&*crashed, Path::new(DIR), None).unwrap().flaws {
+            for flaw in Selection::in_dir(Path::new(DIR), None)
+                .verify(&*crashed)
+                .unwrap()
+                .flaws
+            {
                 if flaw.severity == Severity::Damage {
                     alarm(flaw.to_string());
                 }

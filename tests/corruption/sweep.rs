@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::support::copying::copy;
 use klog::unstable::format::batches::Batches;
 use klog::unstable::format::decoder::RecordDecoder;
-use klog::unstable::inspect::{Selection, verify::verify};
+use klog::unstable::inspect::Selection;
 use klog::unstable::repair::{Method, apply};
 use klog::{
     Access, CleanOptions, CursorOptions, Error, FileSystem, FindingKind, Log, Manager, Offset,
@@ -128,7 +128,7 @@ impl Trial {
 
     fn check_inspection(self, disk: &Disk, hit: &Range<i64>) {
         let (dir, config) = (Path::new(DIR), settings("truncate").config());
-        let verdict = verify(&*disk.0, dir, None).unwrap();
+        let verdict = Selection::in_dir(dir, None).verify(&*disk.0).unwrap();
         let place = (
             segment(self.segment, "log"),
             Some((self.batch * BATCH_BYTES) as u64),

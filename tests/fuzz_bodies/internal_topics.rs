@@ -7,7 +7,7 @@ use klog::SimFs;
 use klog::unstable::config::Suspension;
 use klog::unstable::format::partition_metadata;
 use klog::unstable::format::schema::{Bytes, Json, Message, Reading, group, metadata};
-use klog::unstable::inspect::verify::verify;
+use klog::unstable::inspect::Selection;
 use klog::{
     ConfigEntry, ConfigSet, ConfigSource, CreateOptions, ErrorKind, Manager, Offset,
     TopicPartition, Uuid, WriteDurability,
@@ -359,7 +359,7 @@ pub(super) fn cluster_metadata(data: &[u8]) {
     let disk = broker_disk(&values, split, Some(flip.into()));
     let path = format!("{METADATA_DIR}/quorum-state");
     put(&disk, &path, quorum_state);
-    let verdict = verify(&disk, DIR.as_ref(), None).unwrap();
+    let verdict = Selection::in_dir(DIR.as_ref(), None).verify(&disk).unwrap();
     let is_reported = verdict
         .flaws
         .iter()

@@ -39,7 +39,9 @@ pub(super) fn body(data: &[u8]) {
     }
     put(&disk, &journal, &file);
     let before = get(&disk, &segment).unwrap();
-    klog::unstable::inspect::verify::verify(&disk, DIR.as_ref(), None).unwrap();
+    klog::unstable::inspect::Selection::in_dir(DIR.as_ref(), None)
+        .verify(&disk)
+        .unwrap();
     for (access, salvages) in [
         (Access::ReadOnly, false),
         (Access::Own, false),

@@ -258,7 +258,9 @@ pub(super) fn incomplete_copy(data: &[u8]) {
         &content_of(flags, choices.0),
     );
     let says_so = |text: &str| text.contains("incomplete copy");
-    let verdict = klog::unstable::inspect::verify::verify(&disk, DIR.as_ref(), None).unwrap();
+    let verdict = klog::unstable::inspect::Selection::in_dir(DIR.as_ref(), None)
+        .verify(&disk)
+        .unwrap();
     assert!(verdict.flaws.iter().any(|flaw| says_so(&flaw.what)));
     let manager = open(&disk);
     assert!(manager.report().iter().any(|found| says_so(&found.text)));
@@ -430,7 +432,9 @@ pub(super) fn inventory(data: &[u8]) {
     let marker = format!("{LOG_DIR}/09223372036854775807.txnindex.deleted");
     put(&disk, &marker, b"");
     let is_reported = || {
-        let verdict = klog::unstable::inspect::verify::verify(&disk, DIR.as_ref(), None).unwrap();
+        let verdict = klog::unstable::inspect::Selection::in_dir(DIR.as_ref(), None)
+            .verify(&disk)
+            .unwrap();
         let mut flaws = verdict.flaws.iter();
         flaws.any(|flaw| flaw.mend.contains("deleting klog.inventory"))
     };

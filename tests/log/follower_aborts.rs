@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use klog::unstable::format::batch::stamp;
-use klog::unstable::inspect::verify::verify;
+use klog::unstable::inspect::Selection;
 use klog::{
     AppendOptions, CleanOptions, CursorOptions, Isolation, LeaderEpoch, Log, Offset, Origin, RealFs,
 };
@@ -41,7 +41,10 @@ fn committed(log: &Arc<Log>) -> Vec<i64> {
 fn has_wrong_index(home: &Home) -> bool {
     let copy = home.copied();
     // The copy of an open log counts as crashed, and recovery would rebuild the index. So the finding is only a note.
-    let flaws = verify(&RealFs, &copy.dir, None).unwrap().flaws;
+    let flaws = Selection::in_dir(&copy.dir, None)
+        .verify(&RealFs)
+        .unwrap()
+        .flaws;
     flaws
         .iter()
         .any(|flaw| flaw.path.extension() == Some("txnindex".as_ref()))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use klog::WriteDurability::{self, PageCache, Synced};
-use klog::unstable::inspect::verify::verify;
+use klog::unstable::inspect::Selection;
 use klog::unstable::io::sim::{Fault, OpKind};
 use klog::{AppendOptions, Log, Manager, ManagerOptions, MissingDir, Offset, RealFs, SimFs};
 
@@ -88,7 +88,8 @@ fn zeros_after_a_crash_are_no_damage_unless_they_replace_flushed_records() {
     append(&t0(&manager), Synced, 12);
     manager.checkpoint().unwrap();
     let is_damaged = |home: &Home| {
-        verify(&RealFs, &home.options().dirs[0], None)
+        Selection::in_dir(&home.options().dirs[0], None)
+            .verify(&RealFs)
             .unwrap()
             .is_damaged()
     };

@@ -92,7 +92,8 @@ pub(crate) fn partitions(dirs: &[PathBuf]) -> Result<BTreeSet<TopicPartition>> {
     let mut found = BTreeSet::new();
     for dir in dirs {
         // Its error for a missing directory is that of the other commands.
-        let fs = klog::unstable::inspect::narrowed(&(std::sync::Arc::new(RealFs) as _), dir, &[])?;
+        let fs = klog::unstable::inspect::Selection::in_dir(dir, None)
+            .narrow(&(std::sync::Arc::new(RealFs) as _))?;
         for entry in fs.list(dir)? {
             if let DirKind::Log(partition) = classify_dir(&entry.name) {
                 found.insert(partition);

@@ -92,35 +92,9 @@ pub struct LogStat {
     pub retention: String,
 }
 
-/// What a log directory is made of, log by log. Nothing is written, no lock is taken.
-pub fn stat(
-    base: &Arc<dyn FileSystem>,
-    dir: &Path,
-    only: Option<&TopicPartition>,
-    config: &Arc<Resolved>,
-    now: TimestampMs,
-) -> Result<(Vec<LogStat>, Vec<Finding>)> {
-    let mut stats = Vec::new();
-    let findings = each(base, dir, only, config, now, &mut |stat| stats.push(stat))?;
-    Ok((stats, findings))
-}
-
-/// As [`stat()`], with each log as soon as it was looked at: of many thousands nobody has to keep all.
-///
-/// A log that cannot be read to its end is a finding, unless it is the only one that was asked for.
-pub fn each(
-    base: &Arc<dyn FileSystem>,
-    dir: &Path,
-    only: Option<&TopicPartition>,
-    config: &Arc<Resolved>,
-    now: TimestampMs,
-    visit: &mut dyn FnMut(LogStat),
-) -> Result<Vec<Finding>> {
-    Selection::in_dir(dir, only).stat(base, config, now, &mut |_, stat| visit(stat))
-}
-
 impl Selection {
-    /// As [`each`], for the selected logs.
+    /// Passes the statistics of each log to `visit`. Nothing is written, and no lock is taken. A log that cannot be read to its end is a
+    /// finding, unless it is the only selected one.
     pub fn stat(
         &self,
         base: &Arc<dyn FileSystem>,

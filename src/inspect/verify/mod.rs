@@ -276,13 +276,8 @@ impl Report {
     }
 }
 
-/// Looks at every file of `dir`, or of one log in it.
-pub fn verify(fs: &dyn FileSystem, dir: &Path, only: Option<&TopicPartition>) -> Result<Verdict> {
-    Selection::in_dir(dir, only).verify(fs)
-}
-
 impl Selection {
-    /// As [`verify`], for the selected logs. A partition that two directories hold is damage.
+    /// Checks every file of the selected logs. A partition that two directories hold is damage.
     pub fn verify(&self, fs: &dyn FileSystem) -> Result<Verdict> {
         Run::new(fs, self, false).run()
     }

@@ -1,7 +1,7 @@
 //! Replay of the journal.
 
 use crate::support::copying::copy;
-use klog::unstable::inspect::verify::verify;
+use klog::unstable::inspect::Selection;
 use klog::unstable::io::{OpenMode, Volume};
 use klog::{AppendOptions, ProducerId, ProducerStamp};
 
@@ -121,7 +121,9 @@ fn a_replay_on_a_full_disk_uses_the_reserve_or_says_what_it_needs() {
 fn readers_backups_and_repairs_see_the_completed_writes() {
     let disk = crashed();
     let before = disk.files_below(Path::new("/d"));
-    let verdict = verify(&disk, "/d".as_ref(), None).unwrap();
+    let verdict = Selection::in_dir("/d".as_ref(), None)
+        .verify(&disk)
+        .unwrap();
     assert!(
         verdict.is_damaged()
             && verdict

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use klog::unstable::backup::Backup;
 use klog::unstable::inspect::Selection;
-use klog::unstable::inspect::verify::{Severity, verify};
+use klog::unstable::inspect::verify::Severity;
 use klog::unstable::io::{FileOperation, FileWatch, WatchedFs};
 use klog::{AppendOptions, Origin};
 use klog::{
@@ -62,7 +62,8 @@ fn back_up(fs: impl FileSystem + 'static, from: &[&str]) {
 }
 
 fn damage(disk: &SimFs, dir: &str) -> Vec<String> {
-    let flaws = verify(disk, Path::new(dir), None)
+    let flaws = Selection::in_dir(Path::new(dir), None)
+        .verify(disk)
         .unwrap()
         .flaws
         .into_iter();

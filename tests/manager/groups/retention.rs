@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::unstable::inspect::preview;
+use klog::unstable::inspect::Selection;
 use klog::{
     CleanOptions, Clock, EventKind, EventOptions, EventStream, FileSystem, Log, Offset, Pass,
     RealFs, TopicOverrides,
@@ -43,15 +43,11 @@ fn expired_records_wait_for_the_slowest_named_group() {
     assert_eq!(retain(), 0);
     commit(&manager, &t, odd, 5).unwrap();
     let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
-    let (planned, _) = preview(
-        &fs,
-        &home.dir,
-        Some(t.partition()),
-        &home.config(),
-        home.clock.now(),
-        |dry| dry.retain(&t0(dry), Pass::Apply),
-    )
-    .unwrap();
+    let (planned, _) = Selection::in_dir(&home.dir, Some(t.partition()))
+        .preview(&fs, &home.config(), home.clock.now(), |dry| {
+            dry.retain(&t0(dry), Pass::Apply)
+        })
+        .unwrap();
     assert_eq!((planned.log_start.0, retain()), (4, 4));
     let offsets = manager.log(&offsets_partition()).unwrap();
     assert_eq!(

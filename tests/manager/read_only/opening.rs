@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::unstable::inspect::list_logs;
+use klog::unstable::inspect::Selection;
 use klog::unstable::io::{FileOperation, FileWatch, OpenMode, WatchedFs};
 use klog::{Access, Task};
 use klog::{FileSystem, Log, Manager, ManagerOptions, MissingDir, SimFs};
@@ -60,7 +60,9 @@ fn ten_times_the_synced_bytes_are_not_read_either() {
         );
         let opening = bytes_read(&disk, || open(&disk, Access::ReadOnly));
         let listing = bytes_read(&disk, || {
-            list_logs(&fs, Path::new("/d"), &owner.config()).unwrap()
+            Selection::in_dir(Path::new("/d"), None)
+                .list(&fs, &owner.config())
+                .unwrap()
         });
         assert!(opening.max(listing) < 200_000, "{opening}, {listing}");
     }

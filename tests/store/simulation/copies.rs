@@ -94,7 +94,9 @@ fn back_up(sim: &Sim) -> bool {
 }
 
 fn reports_loss(sim: &Sim, dir: &str) -> bool {
-    let verdict = klog::unstable::inspect::verify::verify(&sim.fs, dir.as_ref(), None).unwrap();
+    let verdict = klog::unstable::inspect::Selection::in_dir(dir.as_ref(), None)
+        .verify(&sim.fs)
+        .unwrap();
     verdict
         .flaws
         .iter()

@@ -1,28 +1,8 @@
-//! Previews and explanations of what a configuration does to the logs of a directory.
+//! Explains what retention does to a log.
 
-use std::path::Path;
-use std::sync::Arc;
-
-use super::Selection;
-use crate::config::{LogConfig, Resolved};
+use crate::config::LogConfig;
 use crate::error::Result;
-use crate::io::FileSystem;
-use crate::log::{Finding, Log};
-use crate::manager::Manager;
-use crate::types::{TimestampMs, TopicPartition};
-
-/// Runs `work` on a manager whose changes stay in memory, with the clock at `now`. Returns its result and the load
-/// report. Nothing is written and no lock is taken.
-pub fn preview<T>(
-    base: &Arc<dyn FileSystem>,
-    dir: &Path,
-    only: Option<&TopicPartition>,
-    config: &Arc<Resolved>,
-    now: TimestampMs,
-    work: impl FnOnce(&Manager) -> Result<T>,
-) -> Result<(T, Vec<Finding>)> {
-    Selection::in_dir(dir, only).preview(base, config, now, work)
-}
+use crate::log::Log;
 
 /// Names the rule behind each segment that retention would delete from the log now, or says why it deletes none.
 pub fn explain_retention(log: &Log) -> Result<String> {
