@@ -1,4 +1,8 @@
 //! A log opened through the C ABI. Timed calls go through opaque pointers, so that they are not inlined.
+#![allow(
+    clippy::undocumented_unsafe_blocks,
+    reason = "each block is one call of the C ABI, with pointers to local values"
+)]
 
 use std::ffi::CString;
 use std::hint::black_box;
@@ -65,55 +69,47 @@ impl Opened {
             background_threads: 1,
             ..sized()
         };
-        must(klog_config_create(
-            KLOG_CONFIG_BROKER,
-            &raw mut options.config,
-            null_mut(),
-        ));
+        must(unsafe {
+            klog_config_create(KLOG_CONFIG_BROKER, &raw mut options.config, null_mut())
+        });
         for (key, value) in keys
             .iter()
             .chain(&[("log.cleaner.enable", "false"), ("klog.defaults", "kafka")])
         {
-            must(klog_config_set(
-                options.config,
-                key.as_ptr().cast(),
-                key.len(),
-                value.as_ptr().cast(),
-                value.len(),
-                null_mut(),
-            ));
+            must(unsafe {
+                klog_config_set(
+                    options.config,
+                    key.as_ptr().cast(),
+                    key.len(),
+                    value.as_ptr().cast(),
+                    value.len(),
+                    null_mut(),
+                )
+            });
         }
         let (mut manager, mut log, mut cursor) = (
             klog_manager { id: 0 },
             klog_log { id: 0 },
             klog_cursor { id: 0 },
         );
-        must(klog_manager_open(
-            &raw const options,
-            &raw mut manager,
-            null_mut(),
-        ));
+        must(unsafe { klog_manager_open(&raw const options, &raw mut manager, null_mut()) });
         must(klog_config_close(options.config));
         let options = klog_log_options {
             flags: KLOG_LOG_CREATE,
             ..sized()
         };
-        must(klog_log_open(
-            manager,
-            c"t".as_ptr(),
-            1,
-            0,
-            &raw const options,
-            &raw mut log,
-            null_mut(),
-        ));
-        must(klog_cursor_open(
-            log,
-            0,
-            null(),
-            &raw mut cursor,
-            null_mut(),
-        ));
+        must(unsafe {
+            klog_log_open(
+                manager,
+                c"t".as_ptr(),
+                1,
+                0,
+                &raw const options,
+                &raw mut log,
+                null_mut(),
+            )
+        });
+        must(unsafe { klog_cursor_open(log, 0, null(), &raw mut cursor, null_mut()) });
         Self {
             manager,
             log,
@@ -122,33 +118,37 @@ impl Opened {
     }
 
     pub(crate) fn append(&self, records: &[klog_record], options: *const klog_append_options) {
-        let call: extern "C" fn(_, _, _, _, _, _) -> _ = klog_append;
-        must(black_box(call)(
-            self.log,
-            records.as_ptr(),
-            records.len(),
-            options,
-            null_mut(),
-            null_mut(),
-        ));
+        let call: unsafe extern "C" fn(_, _, _, _, _, _) -> _ = klog_append;
+        must(unsafe {
+            black_box(call)(
+                self.log,
+                records.as_ptr(),
+                records.len(),
+                options,
+                null_mut(),
+                null_mut(),
+            )
+        });
     }
 
     pub(crate) fn seek(&self, offset: u64) {
-        let call: extern "C" fn(_, _, _) -> _ = klog_cursor_seek;
-        must(black_box(call)(self.cursor, offset as i64, null_mut()));
+        let call: unsafe extern "C" fn(_, _, _) -> _ = klog_cursor_seek;
+        must(unsafe { black_box(call)(self.cursor, offset as i64, null_mut()) });
     }
 
     /// Returns the number of records, 0 at the log end.
     pub(crate) fn read(&self, places: &mut [klog_record]) -> u64 {
-        let call: extern "C" fn(_, _, _, _, _) -> _ = klog_cursor_next;
+        let call: unsafe extern "C" fn(_, _, _, _, _) -> _ = klog_cursor_next;
         let mut result: klog_read_result = sized();
-        let status = black_box(call)(
-            self.cursor,
-            places.as_mut_ptr(),
-            places.len(),
-            &raw mut result,
-            null_mut(),
-        );
+        let status = unsafe {
+            black_box(call)(
+                self.cursor,
+                places.as_mut_ptr(),
+                places.len(),
+                &raw mut result,
+                null_mut(),
+            )
+        };
         assert!(status == KLOG_OK || status == KLOG_ERR_END);
         u64::from(result.records)
     }
@@ -158,6 +158,6 @@ impl Drop for Opened {
     fn drop(&mut self) {
         must(klog_cursor_close(self.cursor));
         must(klog_log_close(self.log));
-        must(klog_manager_close(self.manager, 0, -1, null_mut()));
+        must(unsafe { klog_manager_close(self.manager, 0, -1, null_mut()) });
     }
 }

@@ -1,4 +1,8 @@
 //! Throughput and latency of unsynced appends across rolls, through the C ABI and by the wall clock.
+#![allow(
+    clippy::undocumented_unsafe_blocks,
+    reason = "each block is one call of the C ABI, with pointers to local values"
+)]
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -100,7 +104,7 @@ pub(crate) fn rows(bench: &mut Bench) {
             klog.push(measure(
                 batches,
                 |_| opened.append(&records, null()),
-                || must(klog_flush(opened.log, -1, 0, null_mut())),
+                || must(unsafe { klog_flush(opened.log, -1, 0, null_mut()) }),
             ));
         }
         for (n, (figure, unit, target)) in FIGURES.into_iter().enumerate() {

@@ -1,4 +1,8 @@
 //! The headline rows: the C ABI by the wall clock, beside Kafka and beside system calls without a checksum.
+#![allow(
+    clippy::undocumented_unsafe_blocks,
+    reason = "each block is one call of the C ABI, with pointers to local values"
+)]
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -104,13 +108,13 @@ fn append_rows(bench: &mut Bench, ones: Shape, hundreds: Shape) {
         unit: M_RECORDS,
         klog: Box::new(|| {
             let (opened, records, mut appender) = (Opened::at(&fresh(&dir), &[]), records(&data), klog_appender { id: 0 });
-            must(klog_appender_open(opened.log, null(), &raw mut appender, null_mut()));
-            let add: extern "C" fn(_, _, _, _, _, _) -> _ = klog_appender_add;
+            must(unsafe { klog_appender_open(opened.log, null(), &raw mut appender, null_mut()) });
+            let add: unsafe extern "C" fn(_, _, _, _, _, _) -> _ = klog_appender_add;
             let count = hundreds.batches * EACH;
             rate(count, |n| {
-                must(std::hint::black_box(add)(appender, records.as_ptr(), 1, -1, null_mut(), null_mut()));
+                must(unsafe { std::hint::black_box(add)(appender, records.as_ptr(), 1, -1, null_mut(), null_mut()) });
                 if n + 1 == count {
-                    must(klog_appender_close(appender, 0, null_mut()));
+                    must(unsafe { klog_appender_close(appender, 0, null_mut()) });
                 }
             })
         }),
@@ -245,13 +249,15 @@ fn clean_row(bench: &mut Bench) {
             compacted::copy(&source, &dir);
             let (opened, mut result) = (Opened::at(&dir, &[]), sized::<klog_clean_result>());
             let passes = rate(1, |_| {
-                must(klog_clean(
-                    opened.manager,
-                    opened.log,
-                    null(),
-                    &raw mut result,
-                    null_mut(),
-                ));
+                must(unsafe {
+                    klog_clean(
+                        opened.manager,
+                        opened.log,
+                        null(),
+                        &raw mut result,
+                        null_mut(),
+                    )
+                });
             });
             assert_eq!(result.records_read, records);
             passes * records as f64

@@ -2,6 +2,10 @@
 //! a file system in memory where there is one, so that no disk is measured; what the same bytes cost there by pwrite and pread is
 //! measured beside it.
 #![allow(
+    clippy::undocumented_unsafe_blocks,
+    reason = "each block is one call of the C ABI, with pointers to local values"
+)]
+#![allow(
     clippy::wildcard_imports,
     clippy::disallowed_methods,
     reason = "names of C, and times of a machine"
@@ -105,24 +109,22 @@ impl Subject {
         // A background sync would disturb the timed calls.
         options.flags = KLOG_OPEN_NO_BACKGROUND;
         let mut manager = klog_manager { id: 0 };
-        must(klog_manager_open(
-            &raw const options,
-            &raw mut manager,
-            null_mut(),
-        ));
+        must(unsafe { klog_manager_open(&raw const options, &raw mut manager, null_mut()) });
         let mut create: klog_log_options = sized();
         create.flags = KLOG_LOG_CREATE;
         let mut log = klog_log { id: 0 };
         let name = c"calls";
-        must(klog_log_open(
-            manager,
-            name.as_ptr(),
-            name.count_bytes(),
-            0,
-            &raw const create,
-            &raw mut log,
-            null_mut(),
-        ));
+        must(unsafe {
+            klog_log_open(
+                manager,
+                name.as_ptr(),
+                name.count_bytes(),
+                0,
+                &raw const create,
+                &raw mut log,
+                null_mut(),
+            )
+        });
         // SAFETY: integers and pointers, for which zero is a value.
         let mut record: klog_record = unsafe { std::mem::zeroed() };
         record.key = KEY.as_ptr().cast();
@@ -144,18 +146,20 @@ impl Subject {
 
     /// Begins the log anew, so that no round writes into a longer one.
     fn empty(&self) {
-        must(klog_truncate_fully(self.log, 0, -1, null_mut()));
+        must(unsafe { klog_truncate_fully(self.log, 0, -1, null_mut()) });
     }
 
     fn append(&self) {
-        must(klog_append(
-            self.log,
-            self.records.as_ptr(),
-            LOT,
-            null(),
-            null_mut(),
-            null_mut(),
-        ));
+        must(unsafe {
+            klog_append(
+                self.log,
+                self.records.as_ptr(),
+                LOT,
+                null(),
+                null_mut(),
+                null_mut(),
+            )
+        });
     }
 }
 
@@ -163,26 +167,30 @@ impl Subject {
 fn packed(records: &[klog_record]) -> Vec<u8> {
     let (mut batch, mut buffer) = (vec![0_u8; 1 << 16], vec![0_u8; 1 << 16]);
     let mut needed = 0;
-    must(klog_encode(
-        records.as_ptr(),
-        records.len(),
-        null(),
-        0,
-        batch.as_mut_ptr().cast(),
-        batch.len(),
-        &raw mut needed,
-        null_mut(),
-    ));
+    must(unsafe {
+        klog_encode(
+            records.as_ptr(),
+            records.len(),
+            null(),
+            0,
+            batch.as_mut_ptr().cast(),
+            batch.len(),
+            &raw mut needed,
+            null_mut(),
+        )
+    });
     let mut result: klog_read_result = sized();
-    must(klog_decode_packed(
-        batch.as_ptr().cast(),
-        needed,
-        0,
-        buffer.as_mut_ptr().cast(),
-        buffer.len(),
-        &raw mut result,
-        null_mut(),
-    ));
+    must(unsafe {
+        klog_decode_packed(
+            batch.as_ptr().cast(),
+            needed,
+            0,
+            buffer.as_mut_ptr().cast(),
+            buffer.len(),
+            &raw mut result,
+            null_mut(),
+        )
+    });
     let len = u64::from_le_bytes(buffer[24..32].try_into().unwrap());
     buffer.truncate(usize::try_from(len).unwrap());
     buffer
@@ -198,29 +206,26 @@ pub(crate) fn measure(rounds: usize, calls: usize) -> Vec<Cost> {
         "an empty call",
         cheapest(rounds, calls, 1, || must(empty(log))),
     ));
-    let end_offset: extern "C" fn(klog_log, *mut i64) -> klog_status =
+    let end_offset: unsafe extern "C" fn(klog_log, *mut i64) -> klog_status =
         black_box(klog_log_end_offset);
     let mut end = 0;
     costs.push((
         "klog_log_end_offset",
-        cheapest(rounds, calls, 1, || must(end_offset(log, &raw mut end))),
+        cheapest(rounds, calls, 1, || {
+            must(unsafe { end_offset(log, &raw mut end) })
+        }),
     ));
     let mut info: klog_log_info = sized();
     costs.push((
         "klog_log_get_info",
         cheapest(rounds, calls / 10, 1, || {
-            must(klog_log_get_info(log, &raw mut info, null_mut()));
+            must(unsafe { klog_log_get_info(log, &raw mut info, null_mut()) });
         }),
     ));
     raw_costs(&subject, rounds, calls, &mut costs);
     append_costs(&subject, rounds, calls, &mut costs);
     read_costs(&subject, rounds, calls, &mut costs);
-    must(klog_manager_close(
-        subject.manager,
-        KLOG_CLOSE_ABANDON,
-        -1,
-        null_mut(),
-    ));
+    must(unsafe { klog_manager_close(subject.manager, KLOG_CLOSE_ABANDON, -1, null_mut()) });
     costs
 }
 
@@ -262,16 +267,18 @@ fn raw_costs(subject: &Subject, rounds: usize, calls: usize, costs: &mut Vec<Cos
 fn encode_cost(subject: &Subject, rounds: usize, calls: usize) -> f64 {
     let mut batch = vec![0_u8; 1 << 16];
     cheapest(rounds, calls / 200, LOT, || {
-        must(klog_encode(
-            subject.records.as_ptr(),
-            LOT,
-            null(),
-            0,
-            batch.as_mut_ptr().cast(),
-            batch.len(),
-            null_mut(),
-            null_mut(),
-        ));
+        must(unsafe {
+            klog_encode(
+                subject.records.as_ptr(),
+                LOT,
+                null(),
+                0,
+                batch.as_mut_ptr().cast(),
+                batch.len(),
+                null_mut(),
+                null_mut(),
+            )
+        });
     })
 }
 
@@ -289,16 +296,18 @@ fn append_costs(subject: &Subject, rounds: usize, calls: usize, costs: &mut Vec<
             calls / 50,
             1,
             || {
-                must(klog_append_one(
-                    log,
-                    KEY.as_ptr().cast(),
-                    KEY.len(),
-                    VALUE.as_ptr().cast(),
-                    VALUE.len(),
-                    1_700_000_000_000,
-                    null_mut(),
-                    null_mut(),
-                ));
+                must(unsafe {
+                    klog_append_one(
+                        log,
+                        KEY.as_ptr().cast(),
+                        KEY.len(),
+                        VALUE.as_ptr().cast(),
+                        VALUE.len(),
+                        1_700_000_000_000,
+                        null_mut(),
+                        null_mut(),
+                    )
+                });
             },
         ),
     ));
@@ -320,33 +329,32 @@ fn append_costs(subject: &Subject, rounds: usize, calls: usize, costs: &mut Vec<
             calls / 200,
             LOT,
             || {
-                must(klog_append_packed(
-                    log,
-                    subject.packed.as_ptr().cast(),
-                    subject.packed.len(),
-                    null(),
-                    null_mut(),
-                    null_mut(),
-                ));
+                must(unsafe {
+                    klog_append_packed(
+                        log,
+                        subject.packed.as_ptr().cast(),
+                        subject.packed.len(),
+                        null(),
+                        null_mut(),
+                        null_mut(),
+                    )
+                });
             },
         ),
     ));
     let mut appender = klog_appender { id: 0 };
-    must(klog_appender_open(
-        log,
-        null(),
-        &raw mut appender,
-        null_mut(),
-    ));
+    must(unsafe { klog_appender_open(log, null(), &raw mut appender, null_mut()) });
     let add = |count: usize| {
-        must(klog_appender_add(
-            appender,
-            subject.records.as_ptr(),
-            count,
-            -1,
-            null_mut(),
-            null_mut(),
-        ));
+        must(unsafe {
+            klog_appender_add(
+                appender,
+                subject.records.as_ptr(),
+                count,
+                -1,
+                null_mut(),
+                null_mut(),
+            )
+        });
     };
     costs.push((
         "a record in klog_appender_add of 100, with its flush",
@@ -357,7 +365,7 @@ fn append_costs(subject: &Subject, rounds: usize, calls: usize, costs: &mut Vec<
             LOT * 10,
             || {
                 (0..10).for_each(|_| add(LOT));
-                must(klog_appender_flush(appender, -1, null_mut()));
+                must(unsafe { klog_appender_flush(appender, -1, null_mut()) });
             },
         ),
     ));
@@ -370,7 +378,7 @@ fn append_costs(subject: &Subject, rounds: usize, calls: usize, costs: &mut Vec<
             LOT,
             || {
                 (0..LOT).for_each(|_| add(1));
-                must(klog_appender_flush(appender, -1, null_mut()));
+                must(unsafe { klog_appender_flush(appender, -1, null_mut()) });
             },
         ),
     ));
@@ -383,27 +391,23 @@ fn read_costs(subject: &Subject, rounds: usize, calls: usize, costs: &mut Vec<Co
     let lots = 20;
     (0..lots).for_each(|_| subject.append());
     let mut cursor = klog_cursor { id: 0 };
-    must(klog_cursor_open(
-        log,
-        0,
-        null(),
-        &raw mut cursor,
-        null_mut(),
-    ));
+    must(unsafe { klog_cursor_open(log, 0, null(), &raw mut cursor, null_mut()) });
     let mut places = vec![subject.records[0]; LOT];
     let mut result: klog_read_result = sized();
     costs.push((
         "a record in klog_cursor_next of 100",
         cheapest(rounds, calls / 4000, LOT * lots, || {
-            must(klog_cursor_seek(cursor, 0, null_mut()));
+            must(unsafe { klog_cursor_seek(cursor, 0, null_mut()) });
             for _ in 0..lots {
-                must(klog_cursor_next(
-                    cursor,
-                    places.as_mut_ptr(),
-                    LOT,
-                    &raw mut result,
-                    null_mut(),
-                ));
+                must(unsafe {
+                    klog_cursor_next(
+                        cursor,
+                        places.as_mut_ptr(),
+                        LOT,
+                        &raw mut result,
+                        null_mut(),
+                    )
+                });
             }
         }),
     ));
@@ -411,16 +415,18 @@ fn read_costs(subject: &Subject, rounds: usize, calls: usize, costs: &mut Vec<Co
     costs.push((
         "a record in klog_cursor_next_packed of 2000",
         cheapest(rounds, calls / 4000, LOT * lots, || {
-            must(klog_cursor_seek(cursor, 0, null_mut()));
+            must(unsafe { klog_cursor_seek(cursor, 0, null_mut()) });
             let mut left = LOT * lots;
             while left > 0 {
-                must(klog_cursor_next_packed(
-                    cursor,
-                    buffer.as_mut_ptr().cast::<c_void>(),
-                    buffer.len(),
-                    &raw mut result,
-                    null_mut(),
-                ));
+                must(unsafe {
+                    klog_cursor_next_packed(
+                        cursor,
+                        buffer.as_mut_ptr().cast::<c_void>(),
+                        buffer.len(),
+                        &raw mut result,
+                        null_mut(),
+                    )
+                });
                 left -= result.records as usize;
             }
         }),

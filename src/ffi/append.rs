@@ -69,7 +69,7 @@ pub(crate) fn with_builder<T>(work: impl FnOnce(&mut BatchBuilder) -> Result<T>)
 /// is required unless count is 0; opts, out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_append(
+pub unsafe extern "C" fn klog_append(
     log: klog_log,
     records: *const klog_record,
     count: usize,
@@ -100,7 +100,7 @@ pub extern "C" fn klog_append(
 /// disk I/O). packed is required; opts, out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_append_packed(
+pub unsafe extern "C" fn klog_append_packed(
     log: klog_log,
     packed: *const c_void,
     len: usize,
@@ -147,7 +147,7 @@ pub extern "C" fn klog_append_packed(
 /// disk I/O). batches is required unless len is 0; opts, out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_append_batches(
+pub unsafe extern "C" fn klog_append_batches(
     log: klog_log,
     batches: *const c_void,
     len: usize,
@@ -176,7 +176,7 @@ pub extern "C" fn klog_append_batches(
 /// disk I/O). key and value are required unless their length is 0; offset and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_append_one(
+pub unsafe extern "C" fn klog_append_one(
     log: klog_log,
     key: *const c_void,
     key_len: usize,
@@ -215,7 +215,7 @@ pub extern "C" fn klog_append_one(
 /// disk I/O). out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_append_marker(
+pub unsafe extern "C" fn klog_append_marker(
     log: klog_log,
     producer_id: i64,
     producer_epoch: i32,

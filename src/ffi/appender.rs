@@ -112,7 +112,7 @@ impl Appending {
 /// KLOG_ORIGIN_CLIENT.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_appender_open(
+pub unsafe extern "C" fn klog_appender_open(
     log: klog_log,
     opts: *const klog_appender_options,
     out: *mut klog_appender,
@@ -174,7 +174,7 @@ fn options(given: &klog_appender_options) -> Result<AppenderOptions> {
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_appender_add(
+pub unsafe extern "C" fn klog_appender_add(
     appender: klog_appender,
     records: *const klog_record,
     count: usize,
@@ -199,7 +199,7 @@ pub extern "C" fn klog_appender_add(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). packed is required; ticket and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_appender_add_packed(
+pub unsafe extern "C" fn klog_appender_add_packed(
     appender: klog_appender,
     packed: *const c_void,
     len: usize,
@@ -241,7 +241,7 @@ fn give_ticket(out: *mut u64, ticket: Ticket) {
 /// Thread class T0 (thread-safe), cost class C4 (may wait). cancel may be null; out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_appender_wait(
+pub unsafe extern "C" fn klog_appender_wait(
     appender: klog_appender,
     ticket: u64,
     timeout_ms: i64,
@@ -272,7 +272,7 @@ pub extern "C" fn klog_appender_wait(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_appender_flush(
+pub unsafe extern "C" fn klog_appender_flush(
     appender: klog_appender,
     timeout_ms: i64,
     err: *mut klog_error,
@@ -290,7 +290,7 @@ pub extern "C" fn klog_appender_flush(
 /// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3
 /// (may block on disk I/O). err is nullable.
 #[unsafe(no_mangle)]
-pub extern "C" fn klog_appender_close(
+pub unsafe extern "C" fn klog_appender_close(
     appender: klog_appender,
     flags: u32,
     err: *mut klog_error,

@@ -17,7 +17,10 @@ use crate::service::Patience;
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_cancel_create(out: *mut klog_cancel, err: *mut klog_error) -> klog_status {
+pub unsafe extern "C" fn klog_cancel_create(
+    out: *mut klog_cancel,
+    err: *mut klog_error,
+) -> klog_status {
     guard("klog_cancel_create", err, |_| {
         check_required(out, "out")?;
         put_handle(out, tokens::create(), klog_cancel { id: 0 })

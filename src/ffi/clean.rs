@@ -37,7 +37,7 @@ use crate::types::{Offset, TimestampMs};
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). opts, out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_clean(
+pub unsafe extern "C" fn klog_clean(
     manager: klog_manager,
     only: klog_log,
     opts: *const klog_clean_options,
@@ -202,7 +202,7 @@ fn result_of(passes: &[CleanedLog], is_named: bool, started: TimestampMs) -> klo
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). err is nullable; out is required.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_clean_get_progress(
+pub unsafe extern "C" fn klog_clean_get_progress(
     log: klog_log,
     out: *mut klog_clean_progress,
     err: *mut klog_error,
@@ -245,7 +245,7 @@ pub extern "C" fn klog_clean_get_progress(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_clean_pause(log: klog_log, err: *mut klog_error) -> klog_status {
+pub unsafe extern "C" fn klog_clean_pause(log: klog_log, err: *mut klog_error) -> klog_status {
     guard("klog_clean_pause", err, |call| {
         handles::with_log(call, log, Access::Change, |open| {
             manager_of(open)?.pause_log(&open.log)
@@ -258,7 +258,7 @@ pub extern "C" fn klog_clean_pause(log: klog_log, err: *mut klog_error) -> klog_
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_clean_resume(log: klog_log, err: *mut klog_error) -> klog_status {
+pub unsafe extern "C" fn klog_clean_resume(log: klog_log, err: *mut klog_error) -> klog_status {
     guard("klog_clean_resume", err, |call| {
         handles::with_log(call, log, Access::Change, |open| {
             manager_of(open)?.resume_log(&open.log)
@@ -273,7 +273,7 @@ pub extern "C" fn klog_clean_resume(log: klog_log, err: *mut klog_error) -> klog
 /// Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_clean_await(
+pub unsafe extern "C" fn klog_clean_await(
     log: klog_log,
     offset: i64,
     timeout_ms: i64,

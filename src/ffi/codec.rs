@@ -38,7 +38,7 @@ use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 /// out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_decode(
+pub unsafe extern "C" fn klog_decode(
     batches: *const c_void,
     len: usize,
     flags: u32,
@@ -72,7 +72,7 @@ pub extern "C" fn klog_decode(
 /// required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_decode_packed(
+pub unsafe extern "C" fn klog_decode_packed(
     batches: *const c_void,
     len: usize,
     flags: u32,
@@ -330,7 +330,7 @@ fn pack(
 /// cap 0; opts, needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_encode(
+pub unsafe extern "C" fn klog_encode(
     records: *const klog_record,
     count: usize,
     opts: *const klog_append_options,
@@ -358,7 +358,7 @@ pub extern "C" fn klog_encode(
 /// and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_encode_packed(
+pub unsafe extern "C" fn klog_encode_packed(
     packed: *const c_void,
     len: usize,
     opts: *const klog_append_options,

@@ -16,7 +16,7 @@ use crate::error::{Error, ErrorKind};
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_config_create(
+pub unsafe extern "C" fn klog_config_create(
     kind: u32,
     out: *mut klog_config,
     err: *mut klog_error,
@@ -59,7 +59,7 @@ pub(crate) fn put_handle<H>(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). key and value are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_config_set(
+pub unsafe extern "C" fn klog_config_set(
     config: klog_config,
     key: *const c_char,
     key_len: usize,
@@ -80,7 +80,7 @@ pub extern "C" fn klog_config_set(
 /// 0; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_config_set_topic(
+pub unsafe extern "C" fn klog_config_set_topic(
     config: klog_config,
     topic_name: *const c_char,
     topic_len: usize,
@@ -110,7 +110,7 @@ pub extern "C" fn klog_config_set_topic(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_config_load(
+pub unsafe extern "C" fn klog_config_load(
     config: klog_config,
     properties: *const c_char,
     len: usize,
@@ -129,7 +129,7 @@ pub extern "C" fn klog_config_load(
 /// and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_config_get(
+pub unsafe extern "C" fn klog_config_get(
     config: klog_config,
     key: *const c_char,
     key_len: usize,
@@ -151,7 +151,7 @@ pub extern "C" fn klog_config_get(
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_config_describe(
+pub unsafe extern "C" fn klog_config_describe(
     index: u32,
     buf: *mut c_char,
     cap: usize,

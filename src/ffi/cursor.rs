@@ -34,7 +34,7 @@ const PACKED_RECORDS_MAX: usize = 4096;
 /// opts and err are nullable; out is required, null on failure.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_cursor_open(
+pub unsafe extern "C" fn klog_cursor_open(
     log: klog_log,
     start_offset: i64,
     opts: *const klog_read_options,
@@ -127,7 +127,7 @@ pub(super) fn open_cursor(
 /// is required unless cap is 0; out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_cursor_next(
+pub unsafe extern "C" fn klog_cursor_next(
     cursor: klog_cursor,
     records: *mut klog_record,
     cap: usize,
@@ -188,7 +188,7 @@ fn lend_all(given: RecordSlice<'_>, places: &mut [klog_record], headers: &mut Ve
 /// out are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_cursor_next_packed(
+pub unsafe extern "C" fn klog_cursor_next_packed(
     cursor: klog_cursor,
     buf: *mut c_void,
     cap: usize,
@@ -404,7 +404,7 @@ pub(super) fn lend(record: &Record<'_>, headers: &[klog_header]) -> klog_record 
 /// is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_cursor_seek(
+pub unsafe extern "C" fn klog_cursor_seek(
     cursor: klog_cursor,
     offset: i64,
     err: *mut klog_error,
@@ -456,7 +456,7 @@ fn reposition(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). offset is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_cursor_position(
+pub unsafe extern "C" fn klog_cursor_position(
     cursor: klog_cursor,
     offset: *mut i64,
     err: *mut klog_error,
@@ -478,7 +478,7 @@ pub extern "C" fn klog_cursor_position(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). count is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_cursor_skipped(
+pub unsafe extern "C" fn klog_cursor_skipped(
     cursor: klog_cursor,
     count: *mut u64,
     err: *mut klog_error,
@@ -502,7 +502,7 @@ pub extern "C" fn klog_cursor_skipped(
 /// Thread class T1 (one thread at a time), cost class C2 (page cache I/O). record is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_cursor_get(
+pub unsafe extern "C" fn klog_cursor_get(
     cursor: klog_cursor,
     offset: i64,
     record: *mut klog_record,

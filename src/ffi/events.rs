@@ -28,7 +28,7 @@ use crate::service::{Descriptor, EventOptions, EventStream, Take};
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_events_open(
+pub unsafe extern "C" fn klog_events_open(
     manager: klog_manager,
     mask: u64,
     capacity: usize,
@@ -73,7 +73,7 @@ pub extern "C" fn klog_events_open(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_events_poll(
+pub unsafe extern "C" fn klog_events_poll(
     events: klog_events,
     buf: *mut c_void,
     cap: usize,

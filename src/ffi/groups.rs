@@ -30,7 +30,7 @@ use crate::types::Offset;
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). group is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_group_commit(
+pub unsafe extern "C" fn klog_group_commit(
     log: klog_log,
     group: *const c_char,
     group_len: usize,
@@ -56,7 +56,7 @@ pub extern "C" fn klog_group_commit(
 /// replays __consumer_offsets. group and offset are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_group_fetch(
+pub unsafe extern "C" fn klog_group_fetch(
     log: klog_log,
     group: *const c_char,
     group_len: usize,
@@ -80,7 +80,7 @@ pub extern "C" fn klog_group_fetch(
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). group is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_group_delete(
+pub unsafe extern "C" fn klog_group_delete(
     log: klog_log,
     group: *const c_char,
     group_len: usize,
@@ -101,7 +101,7 @@ pub extern "C" fn klog_group_delete(
 /// replays __consumer_offsets. buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_group_list(
+pub unsafe extern "C" fn klog_group_list(
     manager: klog_manager,
     buf: *mut c_char,
     cap: usize,
@@ -141,7 +141,7 @@ pub extern "C" fn klog_group_list(
 /// failure.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_cursor_resume(
+pub unsafe extern "C" fn klog_cursor_resume(
     log: klog_log,
     group: *const c_char,
     group_len: usize,
@@ -174,7 +174,7 @@ pub extern "C" fn klog_cursor_resume(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_partition_for_key(
+pub unsafe extern "C" fn klog_partition_for_key(
     key: *const c_void,
     key_len: usize,
     partitions: i32,

@@ -21,7 +21,7 @@ use crate::long_call::Job;
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir and out are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_verify_start(
+pub unsafe extern "C" fn klog_verify_start(
     dir: *const c_char,
     dir_len: usize,
     out: *mut klog_job,
@@ -41,7 +41,7 @@ pub extern "C" fn klog_verify_start(
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir, target and out are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_backup_start(
+pub unsafe extern "C" fn klog_backup_start(
     dir: *const c_char,
     dir_len: usize,
     target: *const c_char,
@@ -60,7 +60,7 @@ pub extern "C" fn klog_backup_start(
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir, target and out are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_backup_start_with(
+pub unsafe extern "C" fn klog_backup_start_with(
     dir: *const c_char,
     dir_len: usize,
     target: *const c_char,
@@ -104,7 +104,7 @@ fn start_backup(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). progress and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_job_wait(
+pub unsafe extern "C" fn klog_job_wait(
     job: klog_job,
     timeout_ms: i64,
     progress: *mut klog_job_progress,
@@ -138,7 +138,7 @@ pub extern "C" fn klog_job_wait(
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_job_report(
+pub unsafe extern "C" fn klog_job_report(
     job: klog_job,
     buf: *mut c_char,
     cap: usize,

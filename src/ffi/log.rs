@@ -45,7 +45,7 @@ const CREATING_FLAGS: u32 = KLOG_LOG_CREATE | KLOG_LOG_NEW;
 /// I/O). topic and out are required; opts may be null; out is null on failure; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_log_open(
+pub unsafe extern "C" fn klog_log_open(
     manager: klog_manager,
     topic_name: *const c_char,
     topic_len: usize,
@@ -97,7 +97,7 @@ pub extern "C" fn klog_log_open(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_log_retry(
+pub unsafe extern "C" fn klog_log_retry(
     manager: klog_manager,
     topic_name: *const c_char,
     topic_len: usize,
@@ -185,7 +185,7 @@ fn directory_id(options: &klog_log_options) -> Result<Uuid> {
 /// they contradict each other.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_log_set_config(
+pub unsafe extern "C" fn klog_log_set_config(
     log: klog_log,
     overrides: klog_config,
     err: *mut klog_error,
@@ -204,7 +204,7 @@ pub extern "C" fn klog_log_set_config(
 /// Thread class T0 (thread-safe), cost class C0 (lock-free). out is required.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_log_end_offset(log: klog_log, out: *mut i64) -> klog_status {
+pub unsafe extern "C" fn klog_log_end_offset(log: klog_log, out: *mut i64) -> klog_status {
     guard("klog_log_end_offset", std::ptr::null_mut(), |call| {
         check_required(out, "out")?;
         handles::with_log(call, log, Access::Look, |open| {
@@ -222,7 +222,7 @@ pub extern "C" fn klog_log_end_offset(log: klog_log, out: *mut i64) -> klog_stat
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_log_get_info(
+pub unsafe extern "C" fn klog_log_get_info(
     log: klog_log,
     out: *mut klog_log_info,
     err: *mut klog_error,
@@ -272,7 +272,7 @@ pub extern "C" fn klog_log_get_info(
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_offset_for_timestamp(
+pub unsafe extern "C" fn klog_offset_for_timestamp(
     log: klog_log,
     timestamp_ms: i64,
     out: *mut klog_timestamp_offset,
@@ -307,7 +307,7 @@ pub extern "C" fn klog_offset_for_timestamp(
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). flags is 0; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_flush(
+pub unsafe extern "C" fn klog_flush(
     log: klog_log,
     upto_offset: i64,
     flags: u32,
@@ -336,7 +336,7 @@ pub extern "C" fn klog_flush(
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). new_base_offset and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_roll(
+pub unsafe extern "C" fn klog_roll(
     log: klog_log,
     new_base_offset: *mut i64,
     err: *mut klog_error,

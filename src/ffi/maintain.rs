@@ -32,7 +32,7 @@ pub(crate) fn manager_of(open: &OpenLog) -> Result<Arc<Manager>> {
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_retain(
+pub unsafe extern "C" fn klog_retain(
     manager: klog_manager,
     only: klog_log,
     flags: u32,
@@ -87,7 +87,11 @@ pub extern "C" fn klog_retain(
 /// Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). flags is 0; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_log_delete(log: klog_log, flags: u32, err: *mut klog_error) -> klog_status {
+pub unsafe extern "C" fn klog_log_delete(
+    log: klog_log,
+    flags: u32,
+    err: *mut klog_error,
+) -> klog_status {
     guard("klog_log_delete", err, |call| {
         check_flags(flags, 0, "flags")?;
         handles::with_log(call, log, Access::Change, |open| {
@@ -112,7 +116,7 @@ pub extern "C" fn klog_log_delete(log: klog_log, flags: u32, err: *mut klog_erro
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_tick(
+pub unsafe extern "C" fn klog_tick(
     manager: klog_manager,
     now_ms: i64,
     budget_us: i64,

@@ -48,7 +48,7 @@ use crate::types::TimestampMs;
 /// null on failure; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_manager_open(
+pub unsafe extern "C" fn klog_manager_open(
     opts: *const klog_manager_options,
     out: *mut klog_manager,
     err: *mut klog_error,
@@ -195,7 +195,7 @@ fn wants_background(options: &klog_manager_options) -> Result<bool> {
 /// must be loaded. err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_manager_refresh(
+pub unsafe extern "C" fn klog_manager_refresh(
     manager: klog_manager,
     only: klog_log,
     err: *mut klog_error,
@@ -219,7 +219,7 @@ pub extern "C" fn klog_manager_refresh(
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_manager_get_info(
+pub unsafe extern "C" fn klog_manager_get_info(
     manager: klog_manager,
     out: *mut klog_manager_info,
     err: *mut klog_error,
@@ -257,7 +257,7 @@ pub extern "C" fn klog_manager_get_info(
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_manager_report(
+pub unsafe extern "C" fn klog_manager_report(
     manager: klog_manager,
     buf: *mut c_char,
     cap: usize,
@@ -278,7 +278,7 @@ pub extern "C" fn klog_manager_report(
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_manager_list(
+pub unsafe extern "C" fn klog_manager_list(
     manager: klog_manager,
     buf: *mut c_char,
     cap: usize,
@@ -333,7 +333,7 @@ pub(crate) fn lines(lines: impl Iterator<Item = String>) -> String {
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_manager_dir_info(
+pub unsafe extern "C" fn klog_manager_dir_info(
     manager: klog_manager,
     index: u32,
     buf: *mut c_char,
@@ -397,7 +397,7 @@ fn dir_at(call: &Call, manager: klog_manager, index: u32) -> Result<DirInfo> {
 /// directory belongs to a different cluster or node.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_meta_create(
+pub unsafe extern "C" fn klog_meta_create(
     manager: klog_manager,
     dir: u32,
     cluster_id: *const c_char,
@@ -430,7 +430,7 @@ pub extern "C" fn klog_meta_create(
 /// KLOG_ERR_INVALID_CONFIG for an invalid value or a key that is not dynamic.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_manager_set_config(
+pub unsafe extern "C" fn klog_manager_set_config(
     manager: klog_manager,
     changes: klog_config,
     err: *mut klog_error,
@@ -448,7 +448,7 @@ pub extern "C" fn klog_manager_set_config(
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). flags is 0; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_flush_all(
+pub unsafe extern "C" fn klog_flush_all(
     manager: klog_manager,
     flags: u32,
     err: *mut klog_error,
@@ -466,7 +466,7 @@ pub extern "C" fn klog_flush_all(
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_checkpoint(
+pub unsafe extern "C" fn klog_checkpoint(
     manager: klog_manager,
     which: u32,
     err: *mut klog_error,
@@ -497,7 +497,7 @@ pub extern "C" fn klog_checkpoint(
 ///
 /// Thread class T2 (thread-safe, serialized), cost class C4 (may wait). err is nullable.
 #[unsafe(no_mangle)]
-pub extern "C" fn klog_manager_close(
+pub unsafe extern "C" fn klog_manager_close(
     manager: klog_manager,
     flags: u32,
     timeout_ms: i64,

@@ -31,7 +31,7 @@ use crate::types::Offset;
 /// disk I/O). items is required unless count is 0; opts and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_append_many(
+pub unsafe extern "C" fn klog_append_many(
     manager: klog_manager,
     items: *mut klog_append_item,
     count: usize,
@@ -49,7 +49,7 @@ pub extern "C" fn klog_append_many(
 /// disk I/O). items is required unless count is 0; opts and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_append_many_packed(
+pub unsafe extern "C" fn klog_append_many_packed(
     manager: klog_manager,
     items: *mut klog_packed_item,
     count: usize,

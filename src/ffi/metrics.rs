@@ -25,7 +25,7 @@ use crate::service::metrics::{self, METRICS, MetricKind};
 /// Thread class T0 (thread-safe), cost class C0 (lock-free). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_metric_describe(
+pub unsafe extern "C" fn klog_metric_describe(
     index: u32,
     out: *mut klog_metric,
     err: *mut klog_error,
@@ -63,7 +63,7 @@ pub extern "C" fn klog_metric_describe(
 /// replays __consumer_offsets. values is required unless cap is 0; count and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_metrics_read(
+pub unsafe extern "C" fn klog_metrics_read(
     manager: klog_manager,
     only: klog_log,
     values: *mut u64,
@@ -88,7 +88,7 @@ pub extern "C" fn klog_metrics_read(
 /// replays __consumer_offsets. buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_metrics_list(
+pub unsafe extern "C" fn klog_metrics_list(
     manager: klog_manager,
     only: klog_log,
     buf: *mut c_char,
@@ -119,7 +119,7 @@ pub extern "C" fn klog_metrics_list(
 /// replays __consumer_offsets. buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_metrics_text(
+pub unsafe extern "C" fn klog_metrics_text(
     manager: klog_manager,
     format: u32,
     buf: *mut c_char,
@@ -192,7 +192,7 @@ impl Drop for Opening {
 /// and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_manager_open_progress(
+pub unsafe extern "C" fn klog_manager_open_progress(
     dir: *const c_char,
     dir_len: usize,
     out: *mut klog_open_progress,

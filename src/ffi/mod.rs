@@ -1,9 +1,7 @@
 //! The C ABI. It checks arguments, keeps the handles and turns panics into statuses. The rules of storage are in the layers below,
 //! whose public and crate-private items it both uses.
 //!
-//! **Rust programs must not call these functions.** They trust their pointers, but those released up to 0.6.0 are not marked
-//! `unsafe`, because that would change a released signature. Safe Rust can therefore cause undefined behaviour through them. Use the
-//! API at the crate root instead. Each new function that trusts a pointer is `unsafe`.
+//! A function that trusts a pointer is `unsafe`. Rust programs use the API at the crate root instead.
 //!
 //! cbindgen generates `include/klog.h` from these files, so their comments are the reference for C. Every exported function runs
 //! inside `guard::guard`: a panic becomes KLOG_ERR_PANIC and poisons its manager. Implements c-abi.md.
@@ -11,8 +9,8 @@
 //! An `unsafe` block here only follows a caller's pointer, after `args` has checked for null and for sizes.
 #![deny(clippy::indexing_slicing)]
 #![allow(non_camel_case_types)] // C's names
-#![allow(clippy::wildcard_imports)] // constants and structs are the vocabulary of every file here
-#![allow(clippy::not_unsafe_ptr_arg_deref)]
+#![allow(clippy::wildcard_imports)]
+// constants and structs are the vocabulary of every file here
 // The header states the rules for all pointers once.
 #![allow(clippy::missing_safety_doc)]
 

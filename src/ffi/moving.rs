@@ -26,7 +26,7 @@ use crate::types::TopicPartition;
 /// directory.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_log_move(
+pub unsafe extern "C" fn klog_log_move(
     log: klog_log,
     to_dir: u32,
     timeout_ms: i64,
@@ -51,7 +51,7 @@ pub extern "C" fn klog_log_move(
 /// its last copy.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_manager_resolve(
+pub unsafe extern "C" fn klog_manager_resolve(
     manager: klog_manager,
     topic_name: *const c_char,
     topic_len: usize,
@@ -75,7 +75,7 @@ pub extern "C" fn klog_manager_resolve(
 /// nullable. Returns KLOG_ERR_INVALID_ARGUMENT if there is no future log, or the original still exists.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_log_promote(
+pub unsafe extern "C" fn klog_log_promote(
     manager: klog_manager,
     topic_name: *const c_char,
     topic_len: usize,

@@ -28,7 +28,7 @@ fn give_offset(out: *mut i64, offset: Offset) {
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_offset_for_epoch(
+pub unsafe extern "C" fn klog_offset_for_epoch(
     log: klog_log,
     epoch: i32,
     out: *mut klog_epoch_offset,
@@ -58,7 +58,7 @@ pub extern "C" fn klog_offset_for_epoch(
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_epoch_assign(
+pub unsafe extern "C" fn klog_epoch_assign(
     log: klog_log,
     epoch: i32,
     start_offset: i64,
@@ -85,7 +85,7 @@ pub extern "C" fn klog_epoch_assign(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_high_watermark_set(
+pub unsafe extern "C" fn klog_high_watermark_set(
     log: klog_log,
     hw: i64,
     out: *mut i64,
@@ -155,7 +155,7 @@ pub unsafe extern "C" fn klog_high_watermark_release(
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). log_start_offset and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_delete_records(
+pub unsafe extern "C" fn klog_delete_records(
     log: klog_log,
     before_offset: i64,
     log_start_offset: *mut i64,
@@ -227,7 +227,7 @@ pub unsafe extern "C" fn klog_producer_get(
 /// 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_producers(
+pub unsafe extern "C" fn klog_producers(
     log: klog_log,
     buf: *mut c_char,
     cap: usize,
@@ -251,7 +251,7 @@ pub extern "C" fn klog_producers(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_aborted_txns(
+pub unsafe extern "C" fn klog_aborted_txns(
     log: klog_log,
     from: i64,
     upto: i64,

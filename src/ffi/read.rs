@@ -39,7 +39,7 @@ use crate::types::{LeaderEpoch, Offset, to_usize};
 /// null with cap 0; opts and err are nullable; out is required.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_read(
+pub unsafe extern "C" fn klog_read(
     log: klog_log,
     start_offset: i64,
     opts: *const klog_read_options,

@@ -43,7 +43,7 @@ pub(crate) struct OpenTableCursor {
 /// required; out is null on failure.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_table_open(
+pub unsafe extern "C" fn klog_table_open(
     manager: klog_manager,
     topic_name: *const c_char,
     topic_len: usize,
@@ -89,7 +89,7 @@ pub extern "C" fn klog_table_open(
 /// err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_table_get(
+pub unsafe extern "C" fn klog_table_get(
     table: klog_table,
     key: *const c_void,
     key_len: usize,
@@ -113,7 +113,7 @@ pub extern "C" fn klog_table_get(
 /// or compaction, when it may read the log again. count is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_table_count(
+pub unsafe extern "C" fn klog_table_count(
     table: klog_table,
     count: *mut u64,
     err: *mut klog_error,
@@ -140,7 +140,7 @@ pub extern "C" fn klog_table_count(
 /// disk I/O). key is required unless key_len is 0; records is required unless count is 0; opts, out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_table_append_if(
+pub unsafe extern "C" fn klog_table_append_if(
     table: klog_table,
     log: klog_log,
     key: *const c_void,
@@ -167,7 +167,7 @@ pub extern "C" fn klog_table_append_if(
 /// disk I/O). key is required unless key_len is 0; packed is required; opts, out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_table_append_if_packed(
+pub unsafe extern "C" fn klog_table_append_if_packed(
     table: klog_table,
     log: klog_log,
     key: *const c_void,
@@ -243,7 +243,7 @@ pub extern "C" fn klog_table_close(table: klog_table) -> klog_status {
 /// failure.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_table_cursor_open(
+pub unsafe extern "C" fn klog_table_cursor_open(
     table: klog_table,
     out: *mut klog_table_cursor,
     err: *mut klog_error,
@@ -270,7 +270,7 @@ pub extern "C" fn klog_table_cursor_open(
 /// I/O). buf may be null with cap 0; record, out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_table_cursor_next(
+pub unsafe extern "C" fn klog_table_cursor_next(
     cursor: klog_table_cursor,
     buf: *mut c_void,
     cap: usize,

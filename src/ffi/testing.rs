@@ -152,7 +152,7 @@ fn add_rule(operation: &str, part: &str, skip: u64, does: Does) -> Result<()> {
 /// Both texts end with NUL. The first rule that was added decides.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_testing_fail(
+pub unsafe extern "C" fn klog_testing_fail(
     operation: *const c_char,
     part: *const c_char,
     skip: u64,
@@ -173,7 +173,10 @@ pub extern "C" fn klog_testing_fail(
 /// Operations of this name on paths that contain part wait until klog_testing_clear.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_testing_hold(operation: *const c_char, part: *const c_char) -> klog_status {
+pub unsafe extern "C" fn klog_testing_hold(
+    operation: *const c_char,
+    part: *const c_char,
+) -> klog_status {
     guard("klog_testing_hold", std::ptr::null_mut(), |_| {
         let operation = text(operation, super::args::NTS, "operation")?;
         let part = text(part, super::args::NTS, "part")?;
@@ -208,7 +211,7 @@ pub extern "C" fn klog_testing_clear() {
 /// The next call of this function panics inside.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_testing_panic(function: *const c_char) -> klog_status {
+pub unsafe extern "C" fn klog_testing_panic(function: *const c_char) -> klog_status {
     guard("klog_testing_panic", std::ptr::null_mut(), |_| {
         panic_in(text(function, super::args::NTS, "function")?);
         Ok(())

@@ -20,7 +20,7 @@ use crate::config::Suspension;
 /// 0; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_log_alter_config(
+pub unsafe extern "C" fn klog_log_alter_config(
     log: klog_log,
     set: klog_config,
     delete_keys: *const c_char,
@@ -45,7 +45,7 @@ pub extern "C" fn klog_log_alter_config(
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_log_describe_config(
+pub unsafe extern "C" fn klog_log_describe_config(
     log: klog_log,
     buf: *mut c_char,
     cap: usize,

@@ -16,7 +16,7 @@ use crate::types::Offset;
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). truncated and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_truncate_to(
+pub unsafe extern "C" fn klog_truncate_to(
     log: klog_log,
     offset: i64,
     truncated: *mut u32,
@@ -70,7 +70,7 @@ pub unsafe extern "C" fn klog_truncate_exactly(
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_truncate_fully(
+pub unsafe extern "C" fn klog_truncate_fully(
     log: klog_log,
     new_offset: i64,
     log_start_offset: i64,

@@ -81,7 +81,7 @@ pub extern "C" fn klog_features() -> u64 {
 /// Thread class T0 (thread-safe), cost class C0 (lock-free). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_abi_check(
+pub unsafe extern "C" fn klog_abi_check(
     abi: u32,
     layout_hash_of_header: u64,
     err: *mut klog_error,
@@ -273,6 +273,11 @@ fn kafka_name(code: i32) -> &'static CStr {
 mod tests {
     use super::*;
 
+    fn abi_check(abi: u32, layout: u64) -> klog_status {
+        // SAFETY: the error may be null.
+        unsafe { klog_abi_check(abi, layout, std::ptr::null_mut()) }
+    }
+
     #[test]
     fn the_header_carries_the_hash_of_the_layout() {
         assert_eq!(
@@ -281,14 +286,8 @@ mod tests {
             "set KLOG_LAYOUT_HASH to {}",
             layout_hash()
         );
-        assert_eq!(
-            klog_abi_check(KLOG_ABI, KLOG_LAYOUT_HASH, std::ptr::null_mut()),
-            KLOG_OK
-        );
-        assert_eq!(
-            klog_abi_check(KLOG_ABI, 1, std::ptr::null_mut()),
-            KLOG_ERR_ABI
-        );
+        assert_eq!(abi_check(KLOG_ABI, KLOG_LAYOUT_HASH), KLOG_OK);
+        assert_eq!(abi_check(KLOG_ABI, 1), KLOG_ERR_ABI);
     }
 
     #[test]
@@ -297,7 +296,7 @@ mod tests {
         assert!(supports(later, released));
         assert!(supports(later, later));
         assert!(!supports(later, newer));
-        let check = |abi| klog_abi_check(abi, released, std::ptr::null_mut());
+        let check = |abi| abi_check(abi, released);
         assert_eq!((check(0), check(1)), (KLOG_OK, KLOG_ERR_ABI));
     }
 

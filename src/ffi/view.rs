@@ -34,7 +34,7 @@ use crate::types::Offset;
 /// are nullable; out, null on failure, and info are required.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_view_open(
+pub unsafe extern "C" fn klog_view_open(
     log: klog_log,
     start_offset: i64,
     opts: *const klog_read_options,

@@ -33,7 +33,7 @@ use crate::types::Offset;
 /// Thread class T0 (thread-safe), cost class C4 (may wait). opts is required; offset and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_wait(
+pub unsafe extern "C" fn klog_wait(
     log: klog_log,
     opts: *const klog_wait_options,
     offset: *mut i64,
@@ -75,7 +75,7 @@ pub extern "C" fn klog_wait(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). cancel and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_wait_for_space(
+pub unsafe extern "C" fn klog_wait_for_space(
     log: klog_log,
     bytes: u64,
     timeout_ms: i64,
@@ -152,7 +152,7 @@ fn kind_number(condition: Condition) -> u32 {
 /// nullable. KLOG_ERR_NO_FILES without descriptors left.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_waiter_open(
+pub unsafe extern "C" fn klog_waiter_open(
     manager: klog_manager,
     out: *mut klog_waiter,
     fd: *mut c_int,
@@ -182,7 +182,7 @@ pub extern "C" fn klog_waiter_open(
 /// required; opts->cancel must be null (to cancel, close the waiter or the log handle); err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_waiter_arm(
+pub unsafe extern "C" fn klog_waiter_arm(
     waiter: klog_waiter,
     log: klog_log,
     opts: *const klog_wait_options,
@@ -224,7 +224,7 @@ pub extern "C" fn klog_waiter_arm(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_waiter_poll(
+pub unsafe extern "C" fn klog_waiter_poll(
     waiter: klog_waiter,
     buf: *mut klog_ready,
     cap: usize,

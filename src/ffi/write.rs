@@ -33,7 +33,7 @@ pub(crate) struct OpenWriteBatch {
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_write_batch_open(
+pub unsafe extern "C" fn klog_write_batch_open(
     manager: klog_manager,
     out: *mut klog_write_batch,
     err: *mut klog_error,
@@ -72,7 +72,7 @@ pub(super) fn add_item(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). records is required unless count is 0; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_write_batch_append(
+pub unsafe extern "C" fn klog_write_batch_append(
     batch: klog_write_batch,
     log: klog_log,
     records: *const klog_record,
@@ -95,7 +95,7 @@ pub extern "C" fn klog_write_batch_append(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). packed is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_write_batch_append_packed(
+pub unsafe extern "C" fn klog_write_batch_append_packed(
     batch: klog_write_batch,
     log: klog_log,
     packed: *const c_void,
@@ -116,7 +116,7 @@ pub extern "C" fn klog_write_batch_append_packed(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). group is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_write_batch_commit_offset(
+pub unsafe extern "C" fn klog_write_batch_commit_offset(
     batch: klog_write_batch,
     log: klog_log,
     group: *const c_char,
@@ -138,7 +138,7 @@ pub extern "C" fn klog_write_batch_commit_offset(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_write_batch_expect_end(
+pub unsafe extern "C" fn klog_write_batch_expect_end(
     batch: klog_write_batch,
     log: klog_log,
     offset: i64,
@@ -159,7 +159,7 @@ pub extern "C" fn klog_write_batch_expect_end(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). key is required unless key_len is 0; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_write_batch_expect_key(
+pub unsafe extern "C" fn klog_write_batch_expect_key(
     batch: klog_write_batch,
     table: klog_table,
     log: klog_log,
@@ -190,7 +190,7 @@ pub extern "C" fn klog_write_batch_expect_key(
 /// Thread class T1 (one thread at a time), cost class C3 (may block on disk I/O). failed_item and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_write(
+pub unsafe extern "C" fn klog_write(
     batch: klog_write_batch,
     failed_item: *mut i64,
     err: *mut klog_error,
@@ -217,7 +217,7 @@ pub extern "C" fn klog_write(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_write_batch_result(
+pub unsafe extern "C" fn klog_write_batch_result(
     batch: klog_write_batch,
     item: usize,
     out: *mut klog_append_result,
@@ -249,7 +249,7 @@ pub extern "C" fn klog_write_batch_result(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_write_batch_clear(
+pub unsafe extern "C" fn klog_write_batch_clear(
     batch: klog_write_batch,
     err: *mut klog_error,
 ) -> klog_status {

@@ -17,7 +17,7 @@ use klog::unstable::ffi::types::*;
 use crate::calls::*;
 
 fn append_at(t: klog_log, timestamp: i64) {
-    ok(|e| {
+    ok(|e| unsafe {
         klog_append_one(
             t,
             null(),
@@ -38,15 +38,17 @@ fn open(
     err: *mut klog_error,
 ) -> (klog_status, klog_log) {
     let mut log = klog_log { id: 0 };
-    let status = klog_log_open(
-        owner,
-        topic.as_ptr().cast(),
-        topic.len(),
-        0,
-        options,
-        &raw mut log,
-        err,
-    );
+    let status = unsafe {
+        klog_log_open(
+            owner,
+            topic.as_ptr().cast(),
+            topic.len(),
+            0,
+            options,
+            &raw mut log,
+            err,
+        )
+    };
     (status, log)
 }
 
@@ -58,7 +60,7 @@ fn the_segments_and_their_paths_share_one_buffer() {
     for timestamp in [20, 30, 10] {
         append_at(t, timestamp);
     }
-    ok(|e| klog_roll(t, null_mut(), e));
+    ok(|e| unsafe { klog_roll(t, null_mut(), e) });
     let list = |buffer: &mut [u8]| {
         let (mut count, mut needed) = (7, 0);
         // SAFETY: all pointers are null or writable.
@@ -122,7 +124,7 @@ fn a_producer_shows_its_transaction_until_a_marker_with_options_ends_it() {
     options.flags = KLOG_APPEND_HAS_PRODUCER | KLOG_APPEND_TRANSACTIONAL;
     (options.producer_id, options.producer_epoch) = (7, 2);
     let records = [record(b"k", b"v"); 3];
-    ok(|e| klog_append(t, records.as_ptr(), 3, &raw const options, null_mut(), e));
+    ok(|e| unsafe { klog_append(t, records.as_ptr(), 3, &raw const options, null_mut(), e) });
     let state_of = |id| {
         let mut state = init!(klog_producer_state);
         // SAFETY: the struct is writable.
@@ -161,14 +163,14 @@ fn a_producer_shows_its_transaction_until_a_marker_with_options_ends_it() {
     ok(|e| commit(3, &options, e));
     assert_eq!(state_of(7), (KLOG_OK, [3, -1, 4], [-1, -1]));
     let mut info = init!(klog_log_info);
-    ok(|e| klog_log_get_info(t, &raw mut info, e));
+    ok(|e| unsafe { klog_log_get_info(t, &raw mut info, e) });
     assert_eq!((info.latest_epoch, info.last_stable_offset), (9, 5));
 
     let (mut cursor, mut position) = (klog_cursor { id: 0 }, 0);
-    ok(|e| klog_cursor_open(t, 0, null(), &raw mut cursor, e));
+    ok(|e| unsafe { klog_cursor_open(t, 0, null(), &raw mut cursor, e) });
     // SAFETY: the error is writable.
     ok(|e| unsafe { klog_cursor_seek_tail(cursor, 2, e) });
-    ok(|e| klog_cursor_position(cursor, &raw mut position, e));
+    ok(|e| unsafe { klog_cursor_position(cursor, &raw mut position, e) });
     assert_eq!(position, 2, "the marker is not a record");
     close(owner);
 }
@@ -216,7 +218,7 @@ fn a_replica_keeps_its_high_watermark_until_it_is_released() {
     let root = tempfile::tempdir().unwrap();
     let high_watermark = |t| {
         let mut info = init!(klog_log_info);
-        ok(|e| klog_log_get_info(t, &raw mut info, e));
+        ok(|e| unsafe { klog_log_get_info(t, &raw mut info, e) });
         info.high_watermark
     };
     // SAFETY: the pointer is writable.
@@ -226,7 +228,7 @@ fn a_replica_keeps_its_high_watermark_until_it_is_released() {
     options.flags = KLOG_LOG_CREATE | KLOG_LOG_MANUAL_HW;
     let t = open(owner, "t", &options, null_mut()).1;
     (0..3).for_each(|_| append_at(t, 1));
-    ok(|e| klog_high_watermark_set(t, 2, null_mut(), e));
+    ok(|e| unsafe { klog_high_watermark_set(t, 2, null_mut(), e) });
     close(owner);
 
     let owner = manager(root.path());
@@ -247,7 +249,7 @@ fn a_replica_keeps_its_high_watermark_until_it_is_released() {
     ok(|e| release(t, e));
     assert_eq!(high_watermark(t), 4);
     ok(|e| release(t, e));
-    ok(|e| klog_manager_close(owner, KLOG_CLOSE_ABANDON, -1, e));
+    ok(|e| unsafe { klog_manager_close(owner, KLOG_CLOSE_ABANDON, -1, e) });
 
     let owner = manager(root.path());
     let t = log(owner, "t");
@@ -264,7 +266,7 @@ fn a_new_log_is_created_by_directory_id_beside_a_dead_directory() {
     std::fs::create_dir(&second).unwrap();
     std::fs::write(&dead, "").unwrap();
     let owner = open_manager(&[&first, &second, &dead], null_mut()).1;
-    ok(|e| klog_meta_create(owner, 1, c"cluster".as_ptr(), 7, 1, [5; 16].as_ptr(), e));
+    ok(|e| unsafe { klog_meta_create(owner, 1, c"cluster".as_ptr(), 7, 1, [5; 16].as_ptr(), e) });
     let id_of = |index| {
         let mut id = [9; 16];
         // SAFETY: the id has 16 bytes.
@@ -308,19 +310,19 @@ fn the_handle_of_a_deleted_log_neither_pauses_nor_resumes_the_next_one() {
     let root = tempfile::tempdir().unwrap();
     let owner = manager(root.path());
     let old = log(owner, "t");
-    ok(|e| klog_clean_pause(old, e));
-    ok(|e| klog_log_delete(old, 0, e));
+    ok(|e| unsafe { klog_clean_pause(old, e) });
+    ok(|e| unsafe { klog_log_delete(old, 0, e) });
     let new = log(owner, "t");
-    refused(KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, "t-0", |e| {
+    refused(KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, "t-0", |e| unsafe {
         klog_clean_pause(old, e)
     });
-    refused(KLOG_ERR_INVALID_ARGUMENT, "not paused", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "not paused", |e| unsafe {
         klog_clean_resume(new, e)
     });
-    ok(|e| klog_clean_pause(new, e));
-    refused(KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, "t-0", |e| {
+    ok(|e| unsafe { klog_clean_pause(new, e) });
+    refused(KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, "t-0", |e| unsafe {
         klog_clean_resume(old, e)
     });
-    ok(|e| klog_clean_resume(new, e));
+    ok(|e| unsafe { klog_clean_resume(new, e) });
     close(owner);
 }

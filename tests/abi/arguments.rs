@@ -20,14 +20,14 @@ fn handles_that_are_null_closed_or_of_another_kind_answer_statuses() {
     let owner = manager(root.path());
     let t = log(owner, "t");
     let mut cursor = klog_cursor { id: 0 };
-    ok(|e| klog_cursor_open(t, 0, null(), &raw mut cursor, e));
+    ok(|e| unsafe { klog_cursor_open(t, 0, null(), &raw mut cursor, e) });
     let mut end = 0;
     assert_eq!(
-        klog_log_end_offset(klog_log { id: 0 }, &raw mut end),
+        unsafe { klog_log_end_offset(klog_log { id: 0 }, &raw mut end) },
         KLOG_ERR_NULL_HANDLE
     );
     assert_eq!(
-        klog_log_end_offset(klog_log { id: owner.id }, &raw mut end),
+        unsafe { klog_log_end_offset(klog_log { id: owner.id }, &raw mut end) },
         KLOG_ERR_WRONG_KIND
     );
     for random in [
@@ -37,7 +37,7 @@ fn handles_that_are_null_closed_or_of_another_kind_answer_statuses() {
         t.id ^ (1 << 40),
         u64::MAX,
     ] {
-        let status = klog_log_end_offset(klog_log { id: random }, &raw mut end);
+        let status = unsafe { klog_log_end_offset(klog_log { id: random }, &raw mut end) };
         assert!(
             [KLOG_ERR_WRONG_KIND, KLOG_ERR_STALE_HANDLE].contains(&status),
             "{random:#x}: {status}"
@@ -50,32 +50,39 @@ fn handles_that_are_null_closed_or_of_another_kind_answer_statuses() {
     let mut found = init!(klog_timestamp_offset);
     let one = record(b"k", b"v");
     let mut places = [one; 2];
-    refused(KLOG_ERR_CLOSED, "closed", |e| {
+    refused(KLOG_ERR_CLOSED, "closed", |e| unsafe {
         klog_append(t, &raw const one, 1, null(), null_mut(), e)
     });
-    refused(KLOG_ERR_CLOSED, "closed", |e| {
+    refused(KLOG_ERR_CLOSED, "closed", |e| unsafe {
         klog_read(t, 0, null(), null_mut(), 0, &raw mut result, e)
     });
-    refused(KLOG_ERR_CLOSED, "closed", |e| {
+    refused(KLOG_ERR_CLOSED, "closed", |e| unsafe {
         klog_log_get_info(t, &raw mut info, e)
     });
-    refused(KLOG_ERR_CLOSED, "closed", |e| {
+    refused(KLOG_ERR_CLOSED, "closed", |e| unsafe {
         klog_offset_for_timestamp(t, 0, &raw mut found, e)
     });
-    refused(KLOG_ERR_CLOSED, "closed", |e| klog_flush(t, -1, 0, e));
-    refused(KLOG_ERR_CLOSED, "closed", |e| klog_roll(t, null_mut(), e));
-    refused(KLOG_ERR_CLOSED, "closed", |e| {
+    refused(KLOG_ERR_CLOSED, "closed", |e| unsafe {
+        klog_flush(t, -1, 0, e)
+    });
+    refused(KLOG_ERR_CLOSED, "closed", |e| unsafe {
+        klog_roll(t, null_mut(), e)
+    });
+    refused(KLOG_ERR_CLOSED, "closed", |e| unsafe {
         klog_cursor_next(cursor, places.as_mut_ptr(), 2, &raw mut result, e)
     });
-    assert_eq!(klog_log_end_offset(t, &raw mut end), KLOG_ERR_CLOSED);
+    assert_eq!(
+        unsafe { klog_log_end_offset(t, &raw mut end) },
+        KLOG_ERR_CLOSED
+    );
     assert_eq!(klog_cursor_close(cursor), KLOG_OK);
     assert_eq!(klog_cursor_close(cursor), KLOG_ERR_STALE_HANDLE);
     assert_eq!(klog_log_close(t), KLOG_OK);
     assert_eq!(klog_log_close(t), KLOG_ERR_STALE_HANDLE);
-    refused(KLOG_ERR_STALE_HANDLE, "closed", |e| {
+    refused(KLOG_ERR_STALE_HANDLE, "closed", |e| unsafe {
         klog_manager_close(owner, 0, -1, e)
     });
-    refused(KLOG_ERR_STALE_HANDLE, "closed", |e| {
+    refused(KLOG_ERR_STALE_HANDLE, "closed", |e| unsafe {
         klog_flush_all(owner, 0, e)
     });
 }
@@ -85,7 +92,7 @@ fn an_old_handle_never_names_a_new_object() {
     let mut seen = std::collections::HashSet::new();
     for _ in 0..5000 {
         let mut config = klog_config { id: 0 };
-        ok(|e| klog_config_create(KLOG_CONFIG_BROKER, &raw mut config, e));
+        ok(|e| unsafe { klog_config_create(KLOG_CONFIG_BROKER, &raw mut config, e) });
         assert!(
             seen.insert(config.id),
             "{:#x} was given out twice",
@@ -101,76 +108,87 @@ fn null_pointers_are_named() {
     let owner = manager(root.path());
     let t = log(owner, "t");
     let mut cursor = klog_cursor { id: 0 };
-    ok(|e| klog_cursor_open(t, 0, null(), &raw mut cursor, e));
+    ok(|e| unsafe { klog_cursor_open(t, 0, null(), &raw mut cursor, e) });
     let options = init!(klog_manager_options);
     let mut manager_out = klog_manager { id: 0 };
     let mut log_out = klog_log { id: 0 };
     let mut result = init!(klog_read_result);
     let mut config = klog_config { id: 0 };
-    ok(|e| klog_config_create(KLOG_CONFIG_BROKER, &raw mut config, e));
+    ok(|e| unsafe { klog_config_create(KLOG_CONFIG_BROKER, &raw mut config, e) });
     let n = KLOG_ERR_NULL_ARGUMENT;
-    refused(n, "opts", |e| {
+    refused(n, "opts", |e| unsafe {
         klog_manager_open(null(), &raw mut manager_out, e)
     });
-    refused(n, "out", |e| {
+    refused(n, "out", |e| unsafe {
         klog_manager_open(&raw const options, null_mut(), e)
     });
-    refused(n, "topic", |e| {
+    refused(n, "topic", |e| unsafe {
         klog_log_open(owner, null(), NTS, 0, null(), &raw mut log_out, e)
     });
-    refused(n, "out", |e| {
+    refused(n, "out", |e| unsafe {
         klog_log_open(owner, c"t".as_ptr(), NTS, 0, null(), null_mut(), e)
     });
-    refused(n, "records", |e| {
+    refused(n, "records", |e| unsafe {
         klog_append(t, null(), 3, null(), null_mut(), e)
     });
-    refused(n, "packed", |e| {
+    refused(n, "packed", |e| unsafe {
         klog_append_packed(t, null(), 3, null(), null_mut(), e)
     });
-    refused(n, "batches", |e| {
+    refused(n, "batches", |e| unsafe {
         klog_append_batches(t, null(), 3, null(), null_mut(), e)
     });
-    refused(n, "key", |e| {
+    refused(n, "key", |e| unsafe {
         klog_append_one(t, null(), 3, null(), 0, 1, null_mut(), e)
     });
-    refused(n, "value", |e| {
+    refused(n, "value", |e| unsafe {
         klog_append_one(t, null(), 0, null(), 3, 1, null_mut(), e)
     });
-    refused(n, "buf", |e| {
+    refused(n, "buf", |e| unsafe {
         klog_read(t, 0, null(), null_mut(), 10, &raw mut result, e)
     });
-    refused(n, "out", |e| {
+    refused(n, "out", |e| unsafe {
         klog_read(t, 0, null(), null_mut(), 0, null_mut(), e)
     });
-    refused(n, "out", |e| klog_cursor_open(t, 0, null(), null_mut(), e));
-    refused(n, "records", |e| {
+    refused(n, "out", |e| unsafe {
+        klog_cursor_open(t, 0, null(), null_mut(), e)
+    });
+    refused(n, "records", |e| unsafe {
         klog_cursor_next(cursor, null_mut(), 3, &raw mut result, e)
     });
-    refused(n, "out", |e| {
+    refused(n, "out", |e| unsafe {
         klog_cursor_next(cursor, null_mut(), 0, null_mut(), e)
     });
-    refused(n, "buf", |e| {
+    refused(n, "buf", |e| unsafe {
         klog_cursor_next_packed(cursor, null_mut(), 100, &raw mut result, e)
     });
-    refused(n, "out", |e| klog_log_get_info(t, null_mut(), e));
-    refused(n, "out", |e| klog_manager_get_info(owner, null_mut(), e));
-    refused(n, "out", |e| klog_offset_for_timestamp(t, 0, null_mut(), e));
-    refused(n, "out", |e| klog_config_create(0, null_mut(), e));
-    refused(n, "key", |e| {
+    refused(n, "out", |e| unsafe { klog_log_get_info(t, null_mut(), e) });
+    refused(n, "out", |e| unsafe {
+        klog_manager_get_info(owner, null_mut(), e)
+    });
+    refused(n, "out", |e| unsafe {
+        klog_offset_for_timestamp(t, 0, null_mut(), e)
+    });
+    refused(n, "out", |e| unsafe {
+        klog_config_create(0, null_mut(), e)
+    });
+    refused(n, "key", |e| unsafe {
         klog_config_set(config, null(), NTS, c"1".as_ptr(), NTS, e)
     });
-    refused(n, "value", |e| {
+    refused(n, "value", |e| unsafe {
         klog_config_set(config, c"log.segment.bytes".as_ptr(), NTS, null(), NTS, e)
     });
-    assert_eq!(klog_log_end_offset(t, null_mut()), n);
+    assert_eq!(unsafe { klog_log_end_offset(t, null_mut()) }, n);
     let mut bad_header = record(b"k", b"v");
     bad_header.header_count = 2;
-    let err = refused(n, "headers", |e| {
+    let err = refused(n, "headers", |e| unsafe {
         klog_append(t, &raw const bad_header, 1, null(), null_mut(), e)
     });
     assert_eq!(err.record_index, 0);
     // A null error struct is never a problem.
-    assert_eq!(klog_append(t, null(), 3, null(), null_mut(), null_mut()), n);
+    assert_eq!(
+        unsafe { klog_append(t, null(), 3, null(), null_mut(), null_mut()) },
+        n
+    );
     assert_eq!(end_offset(t), 0);
     assert_eq!(klog_config_close(config), KLOG_OK);
     close(owner);
@@ -199,12 +217,12 @@ fn wrong_struct_sizes_are_told_and_larger_structs_of_later_headers_are_fine() {
     for size in [0, 7, 8, 104, 111, 113, 70_000] {
         let mut options = init!(klog_append_options);
         options.struct_size = size;
-        refused(KLOG_ERR_STRUCT_SIZE, "klog_append_options", |e| {
+        refused(KLOG_ERR_STRUCT_SIZE, "klog_append_options", |e| unsafe {
             klog_append(t, &raw const one, 1, &raw const options, null_mut(), e)
         });
         let mut result = init!(klog_append_result);
         result.struct_size = if size == 104 { 96 } else { size };
-        refused(KLOG_ERR_STRUCT_SIZE, "klog_append_result", |e| {
+        refused(KLOG_ERR_STRUCT_SIZE, "klog_append_result", |e| unsafe {
             klog_append(t, &raw const one, 1, null(), &raw mut result, e)
         });
     }
@@ -214,7 +232,7 @@ fn wrong_struct_sizes_are_told_and_larger_structs_of_later_headers_are_fine() {
         unknown: 0,
     };
     later.options.struct_size = u32::try_from(size_of::<Later>()).unwrap();
-    ok(|e| {
+    ok(|e| unsafe {
         klog_append(
             t,
             &raw const one,
@@ -225,7 +243,7 @@ fn wrong_struct_sizes_are_told_and_larger_structs_of_later_headers_are_fine() {
         )
     });
     later.unknown = 1;
-    refused(KLOG_ERR_STRUCT_SIZE, "", |e| {
+    refused(KLOG_ERR_STRUCT_SIZE, "", |e| unsafe {
         klog_append(
             t,
             &raw const one,
@@ -240,7 +258,7 @@ fn wrong_struct_sizes_are_told_and_larger_structs_of_later_headers_are_fine() {
         unknown: 7,
     };
     result.result.struct_size = u32::try_from(size_of::<LaterResult>()).unwrap();
-    ok(|e| klog_append(t, &raw const one, 1, null(), (&raw mut result).cast(), e));
+    ok(|e| unsafe { klog_append(t, &raw const one, 1, null(), (&raw mut result).cast(), e) });
     assert_eq!(
         (result.result.first_offset, result.unknown),
         (1, 0),
@@ -248,10 +266,13 @@ fn wrong_struct_sizes_are_told_and_larger_structs_of_later_headers_are_fine() {
     );
     let mut small = error();
     small.struct_size = 56;
-    assert_eq!(klog_flush(t, -1, 9, &raw mut *small), KLOG_ERR_STRUCT_SIZE);
+    assert_eq!(
+        unsafe { klog_flush(t, -1, 9, &raw mut *small) },
+        KLOG_ERR_STRUCT_SIZE
+    );
     small.struct_size = 64;
     assert_eq!(
-        klog_flush(t, -1, 9, &raw mut *small),
+        unsafe { klog_flush(t, -1, 9, &raw mut *small) },
         KLOG_ERR_INVALID_ARGUMENT
     );
     assert_eq!(
@@ -261,7 +282,7 @@ fn wrong_struct_sizes_are_told_and_larger_structs_of_later_headers_are_fine() {
     );
     small.struct_size = 80;
     assert_eq!(
-        klog_flush(t, -1, 9, &raw mut *small),
+        unsafe { klog_flush(t, -1, 9, &raw mut *small) },
         KLOG_ERR_INVALID_ARGUMENT
     );
     assert_eq!(text(&small.message).len(), 15, "as much text as fits");
@@ -274,9 +295,9 @@ fn a_small_read_buffer_is_explained() {
     let root = tempfile::tempdir().unwrap();
     let owner = manager(root.path());
     let (t, one) = (log(owner, "t"), record(b"k", b"v"));
-    ok(|e| klog_append(t, &raw const one, 1, null(), null_mut(), e));
+    ok(|e| unsafe { klog_append(t, &raw const one, 1, null(), null_mut(), e) });
     let (mut buf, mut read) = ([0u8; 10], init!(klog_read_result));
-    let err = refused(KLOG_ERR_BUFFER_TOO_SMALL, "the buffer has 10", |e| {
+    let err = refused(KLOG_ERR_BUFFER_TOO_SMALL, "the buffer has 10", |e| unsafe {
         klog_read(t, 0, null(), buf.as_mut_ptr().cast(), 10, &raw mut read, e)
     });
     let message = text(&err.message);
@@ -296,7 +317,7 @@ fn names_partitions_and_flags_of_a_log_are_checked() {
     create.flags = KLOG_LOG_CREATE;
     let long = CString::new("x".repeat(250)).unwrap();
     for bad in [c"", c".", c"..", c"a/b", c"a b", c"\xff", long.as_c_str()] {
-        let err = refused(KLOG_ERR_INVALID_TOPIC_EXCEPTION, "topic name", |e| {
+        let err = refused(KLOG_ERR_INVALID_TOPIC_EXCEPTION, "topic name", |e| unsafe {
             klog_log_open(
                 owner,
                 bad.as_ptr(),
@@ -309,7 +330,7 @@ fn names_partitions_and_flags_of_a_log_are_checked() {
         });
         assert_eq!((err.kafka_code, out.id), (17, 0));
     }
-    let err = refused(KLOG_ERR_INVALID_PARTITIONS, "-1", |e| {
+    let err = refused(KLOG_ERR_INVALID_PARTITIONS, "-1", |e| unsafe {
         klog_log_open(
             owner,
             c"u".as_ptr(),
@@ -321,11 +342,11 @@ fn names_partitions_and_flags_of_a_log_are_checked() {
         )
     });
     assert_eq!(err.kafka_code, 37);
-    refused(KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, "u-0", |e| {
+    refused(KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, "u-0", |e| unsafe {
         klog_log_open(owner, c"u".as_ptr(), NTS, 0, null(), &raw mut out, e)
     });
     create.flags = 0x80;
-    refused(KLOG_ERR_INVALID_ARGUMENT, "opts.flags", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "opts.flags", |e| unsafe {
         klog_log_open(
             owner,
             c"u".as_ptr(),
@@ -338,7 +359,7 @@ fn names_partitions_and_flags_of_a_log_are_checked() {
     });
     create.flags = KLOG_LOG_CREATE;
     create.reserved[2] = 1;
-    refused(KLOG_ERR_INVALID_ARGUMENT, "reserved", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "reserved", |e| unsafe {
         klog_log_open(
             owner,
             c"u".as_ptr(),
@@ -361,19 +382,19 @@ fn lengths_times_and_flags_of_records_are_checked() {
     let before = snapshot(root.path());
     let mut huge = record(b"k", b"v");
     huge.value_len = 1 << 31;
-    let err = refused(KLOG_ERR_TOO_LARGE, "value", |e| {
+    let err = refused(KLOG_ERR_TOO_LARGE, "value", |e| unsafe {
         klog_append(t, &raw const huge, 1, null(), null_mut(), e)
     });
     assert_eq!(err.record_index, 0);
     huge.value_len = u64::MAX;
-    refused(KLOG_ERR_TOO_LARGE, "value", |e| {
+    refused(KLOG_ERR_TOO_LARGE, "value", |e| unsafe {
         klog_append(t, &raw const huge, 1, null(), null_mut(), e)
     });
     let one = record(b"k", b"v");
-    refused(KLOG_ERR_TOO_LARGE, "records", |e| {
+    refused(KLOG_ERR_TOO_LARGE, "records", |e| unsafe {
         klog_append(t, &raw const one, usize::MAX / 2, null(), null_mut(), e)
     });
-    refused(KLOG_ERR_TOO_LARGE, "batches", |e| {
+    refused(KLOG_ERR_TOO_LARGE, "batches", |e| unsafe {
         klog_append_batches(
             t,
             (&raw const one).cast(),
@@ -388,17 +409,17 @@ fn lengths_times_and_flags_of_records_are_checked() {
     refused(
         KLOG_ERR_INVALID_ARGUMENT,
         "KLOG_RECORD_HAS_TIMESTAMP",
-        |e| klog_append(t, &raw const forgot, 1, null(), null_mut(), e),
+        |e| unsafe { klog_append(t, &raw const forgot, 1, null(), null_mut(), e) },
     );
     let mut control = record(b"k", b"v");
     control.flags = KLOG_RECORD_CONTROL;
-    refused(KLOG_ERR_INVALID_ARGUMENT, "control", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "control", |e| unsafe {
         klog_append(t, &raw const control, 1, null(), null_mut(), e)
     });
     let mut negative = [record(b"k", b"v"); 2];
     negative[1].flags = KLOG_RECORD_HAS_TIMESTAMP;
     negative[1].timestamp_ms = -5;
-    let err = refused(KLOG_ERR_INVALID_TIMESTAMP, "-5", |e| {
+    let err = refused(KLOG_ERR_INVALID_TIMESTAMP, "-5", |e| unsafe {
         klog_append(t, negative.as_ptr(), 2, null(), null_mut(), e)
     });
     assert_eq!((err.record_index, err.kafka_code), (1, 32));
@@ -409,7 +430,7 @@ fn lengths_times_and_flags_of_records_are_checked() {
         "1700000000000000 is outside the allowed range [0, ",
         "message.timestamp.after.max.ms=3600000",
     ] {
-        refused(KLOG_ERR_INVALID_TIMESTAMP, part, |e| {
+        refused(KLOG_ERR_INVALID_TIMESTAMP, part, |e| unsafe {
             klog_append(t, &raw const microseconds, 1, null(), null_mut(), e)
         });
     }
@@ -487,23 +508,23 @@ fn options_of_appends_and_reads_are_checked() {
         ),
     ] {
         let options = options(change);
-        refused(status, part, |e| {
+        refused(status, part, |e| unsafe {
             klog_append(t, &raw const one, 1, &raw const options, null_mut(), e)
         });
     }
     let mut read = init!(klog_read_options);
     let mut result = init!(klog_read_result);
     read.isolation = 7;
-    refused(KLOG_ERR_INVALID_ARGUMENT, "isolation", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "isolation", |e| unsafe {
         klog_read(t, 0, &raw const read, null_mut(), 0, &raw mut result, e)
     });
     read.isolation = 0;
     read.timeout_ms = -2;
-    refused(KLOG_ERR_INVALID_ARGUMENT, "timeout_ms", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "timeout_ms", |e| unsafe {
         klog_read(t, 0, &raw const read, null_mut(), 0, &raw mut result, e)
     });
     for out_of_range in [-1, 1, i64::MAX, i64::MIN] {
-        let err = refused(KLOG_ERR_OFFSET_OUT_OF_RANGE, "0..0", |e| {
+        let err = refused(KLOG_ERR_OFFSET_OUT_OF_RANGE, "0..0", |e| unsafe {
             klog_read(t, out_of_range, null(), null_mut(), 0, &raw mut result, e)
         });
         assert_eq!((err.offset, err.kafka_code), (out_of_range, 1));
@@ -516,9 +537,9 @@ fn options_of_appends_and_reads_are_checked() {
 #[test]
 fn config_keys_are_checked_at_once_and_the_nearest_is_named() {
     let mut config = klog_config { id: 0 };
-    ok(|e| klog_config_create(KLOG_CONFIG_BROKER, &raw mut config, e));
+    ok(|e| unsafe { klog_config_create(KLOG_CONFIG_BROKER, &raw mut config, e) });
     let set = |key: &std::ffi::CStr, value: &std::ffi::CStr| {
-        call(|e| klog_config_set(config, key.as_ptr(), NTS, value.as_ptr(), NTS, e))
+        call(|e| unsafe { klog_config_set(config, key.as_ptr(), NTS, value.as_ptr(), NTS, e) })
     };
     let (status, message, err) = set(c"log.retention.byte", c"1");
     assert_eq!((status, err.kafka_code), (KLOG_ERR_UNKNOWN_CONFIG, 40));
@@ -529,7 +550,7 @@ fn config_keys_are_checked_at_once_and_the_nearest_is_named() {
     assert_eq!(set(c"log.segment.bytes", c"2097152").0, KLOG_OK);
     let mut buf = [0 as c_char; 64];
     let mut needed = 0;
-    let get = |buf: &mut [c_char], needed: &mut usize| {
+    let get = |buf: &mut [c_char], needed: &mut usize| unsafe {
         klog_config_get(
             config,
             c"log.segment.bytes".as_ptr(),
@@ -545,12 +566,12 @@ fn config_keys_are_checked_at_once_and_the_nearest_is_named() {
     assert_eq!(get(&mut buf, &mut needed), KLOG_OK);
     assert_eq!(text(&buf), "2097152");
     let properties = b"log.retention.ms=5\nnonsense.key=1\nlog.segment.bytes=x\n";
-    let err = refused(KLOG_ERR_INVALID_CONFIG, "log.segment.bytes", |e| {
+    let err = refused(KLOG_ERR_INVALID_CONFIG, "log.segment.bytes", |e| unsafe {
         klog_config_load(config, properties.as_ptr().cast(), properties.len(), e)
     });
     assert_eq!(err.record_index, 3);
-    ok(|e| klog_config_load(config, properties.as_ptr().cast(), 34, e));
-    refused(KLOG_ERR_UNKNOWN_CONFIG, "retention.ms", |e| {
+    ok(|e| unsafe { klog_config_load(config, properties.as_ptr().cast(), 34, e) });
+    refused(KLOG_ERR_UNKNOWN_CONFIG, "retention.ms", |e| unsafe {
         klog_config_set_topic(
             config,
             c"t".as_ptr(),
@@ -562,17 +583,19 @@ fn config_keys_are_checked_at_once_and_the_nearest_is_named() {
             e,
         )
     });
-    ok(|e| klog_config_set_topic(config, c"t".as_ptr(), NTS, null(), 0, null(), 0, e));
+    ok(|e| unsafe { klog_config_set_topic(config, c"t".as_ptr(), NTS, null(), 0, null(), 0, e) });
     let mut index = 0;
     let mut lines = [0 as c_char; 4096];
     loop {
-        let status = klog_config_describe(
-            index,
-            lines.as_mut_ptr(),
-            lines.len(),
-            null_mut(),
-            null_mut(),
-        );
+        let status = unsafe {
+            klog_config_describe(
+                index,
+                lines.as_mut_ptr(),
+                lines.len(),
+                null_mut(),
+                null_mut(),
+            )
+        };
         if status == KLOG_ERR_END {
             break;
         }
@@ -589,20 +612,20 @@ fn config_keys_are_checked_at_once_and_the_nearest_is_named() {
     options.dir_count = 1;
     options.config = config;
     let mut owner = klog_manager { id: 0 };
-    ok(|e| klog_manager_open(&raw const options, &raw mut owner, e));
+    ok(|e| unsafe { klog_manager_open(&raw const options, &raw mut owner, e) });
     assert_eq!(
         klog_config_close(config),
         KLOG_OK,
         "configs are copied at use"
     );
     let mut report = [0 as c_char; 4096];
-    ok(|e| klog_manager_report(owner, report.as_mut_ptr(), report.len(), null_mut(), e));
+    ok(|e| unsafe { klog_manager_report(owner, report.as_mut_ptr(), report.len(), null_mut(), e) });
     assert!(
         text(&report).contains("nonsense.key"),
         "an unknown key of a text is a line of the report"
     );
     close(owner);
-    refused(KLOG_ERR_STALE_HANDLE, "", |e| {
+    refused(KLOG_ERR_STALE_HANDLE, "", |e| unsafe {
         klog_manager_open(&raw const options, &raw mut owner, e)
     });
 }

@@ -73,7 +73,7 @@ pub(crate) fn open_manager(dirs: &[&Path], err: *mut klog_error) -> (klog_status
     options.dirs = pointers.as_ptr();
     options.dir_count = pointers.len() as u64;
     let mut manager = klog_manager { id: 77 };
-    let status = klog_manager_open(&raw const options, &raw mut manager, err);
+    let status = unsafe { klog_manager_open(&raw const options, &raw mut manager, err) };
     (status, manager)
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn manager_with_flags(dir: &Path, flags: u32) -> klog_manager {
     options.dir_count = 1;
     options.flags = flags;
     let mut manager = klog_manager { id: 0 };
-    ok(|e| klog_manager_open(&raw const options, &raw mut manager, e));
+    ok(|e| unsafe { klog_manager_open(&raw const options, &raw mut manager, e) });
     manager
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn log(manager: klog_manager, topic: &str) -> klog_log {
     let mut options = init!(klog_log_options);
     options.flags = KLOG_LOG_CREATE;
     let mut log = klog_log { id: 0 };
-    ok(|e| {
+    ok(|e| unsafe {
         klog_log_open(
             manager,
             topic.as_ptr(),
@@ -127,12 +127,12 @@ pub(crate) fn record(key: &[u8], value: &[u8]) -> klog_record {
 
 pub(crate) fn end_offset(log: klog_log) -> i64 {
     let mut end = -7;
-    assert_eq!(klog_log_end_offset(log, &raw mut end), KLOG_OK);
+    assert_eq!(unsafe { klog_log_end_offset(log, &raw mut end) }, KLOG_OK);
     end
 }
 
 pub(crate) fn close(manager: klog_manager) {
-    ok(|e| klog_manager_close(manager, 0, -1, e));
+    ok(|e| unsafe { klog_manager_close(manager, 0, -1, e) });
 }
 
 /// Every file below a directory with its content.

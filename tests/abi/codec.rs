@@ -52,7 +52,7 @@ fn encode(records: &[klog_record], compression: i32, base: i64) -> Vec<u8> {
     options.compression = compression;
     let mut needed = 0;
     let (count, opts) = (records.len(), &raw const options);
-    refused(KLOG_ERR_BUFFER_TOO_SMALL, "", |e| {
+    refused(KLOG_ERR_BUFFER_TOO_SMALL, "", |e| unsafe {
         klog_encode(
             records.as_ptr(),
             count,
@@ -65,7 +65,7 @@ fn encode(records: &[klog_record], compression: i32, base: i64) -> Vec<u8> {
         )
     });
     let mut buf = vec![0; needed];
-    ok(|e| {
+    ok(|e| unsafe {
         klog_encode(
             records.as_ptr(),
             count,
@@ -88,7 +88,7 @@ fn decode(batches: &[u8], flags: u32) -> Vec<Plain> {
         let rest = &batches[at..];
         let mut result = init!(klog_read_result);
         let data = rest.as_ptr().cast();
-        let (status, message, _) = call(|e| {
+        let (status, message, _) = call(|e| unsafe {
             klog_decode(
                 data,
                 rest.len(),
@@ -115,7 +115,7 @@ fn decode(batches: &[u8], flags: u32) -> Vec<Plain> {
                     (cap, room.len().saturating_sub(1)),
                 ] {
                     if cap < records.len() || !room.is_empty() {
-                        refused(KLOG_ERR_BUFFER_TOO_SMALL, "", |e| {
+                        refused(KLOG_ERR_BUFFER_TOO_SMALL, "", |e| unsafe {
                             klog_decode(
                                 data,
                                 rest.len(),
@@ -130,7 +130,7 @@ fn decode(batches: &[u8], flags: u32) -> Vec<Plain> {
                         });
                     }
                 }
-                ok(|e| {
+                ok(|e| unsafe {
                     klog_decode(
                         data,
                         rest.len(),
@@ -155,7 +155,7 @@ fn decode(batches: &[u8], flags: u32) -> Vec<Plain> {
 fn decode_packed(batches: &[u8], cap: usize) -> (Vec<u8>, klog_read_result) {
     let mut buf = vec![0xdb; cap];
     let mut result = init!(klog_read_result);
-    ok(|e| {
+    ok(|e| unsafe {
         klog_decode_packed(
             batches.as_ptr().cast(),
             batches.len(),
@@ -214,7 +214,7 @@ fn what_is_encoded_is_decoded_in_every_codec_and_form() {
         let mut again = vec![0; batch.len()];
         let mut needed = 0;
         let for_append = without_reading(&packed);
-        ok(|e| {
+        ok(|e| unsafe {
             klog_encode_packed(
                 for_append.as_ptr().cast(),
                 for_append.len(),
@@ -262,7 +262,7 @@ fn a_packed_buffer_takes_as_many_whole_batches_as_fit() {
     let entry = 56;
     let mut result = init!(klog_read_result);
     let mut buf = [0u8; 1024];
-    refused(KLOG_ERR_BUFFER_TOO_SMALL, "", |e| {
+    refused(KLOG_ERR_BUFFER_TOO_SMALL, "", |e| unsafe {
         klog_decode_packed(
             batches.as_ptr().cast(),
             batches.len(),
@@ -286,7 +286,7 @@ fn a_packed_buffer_takes_as_many_whole_batches_as_fit() {
         assert_eq!(result.bytes as usize, fit as usize * one.len());
         assert_eq!(packed[8..12], (2 * fit).to_le_bytes());
     }
-    refused(KLOG_ERR_END, "", |e| {
+    refused(KLOG_ERR_END, "", |e| unsafe {
         klog_decode_packed(
             null(),
             0,
@@ -306,7 +306,7 @@ fn damage_is_told_with_its_place_behind_what_is_good() {
     batches[one.len() + 60] ^= 1;
     let mut records = [record(b"", b""); 4];
     let mut result = init!(klog_read_result);
-    ok(|e| {
+    ok(|e| unsafe {
         klog_decode(
             batches.as_ptr().cast(),
             batches.len(),
@@ -321,7 +321,7 @@ fn damage_is_told_with_its_place_behind_what_is_good() {
     });
     assert_eq!((result.records, result.bytes as usize), (1, one.len()));
     let rest = &batches[one.len()..];
-    let err = refused(KLOG_ERR_CORRUPT_MESSAGE, "", |e| {
+    let err = refused(KLOG_ERR_CORRUPT_MESSAGE, "", |e| unsafe {
         klog_decode(
             rest.as_ptr().cast(),
             rest.len(),
@@ -336,7 +336,7 @@ fn damage_is_told_with_its_place_behind_what_is_good() {
     });
     assert_eq!((err.offset, err.position), (5, 0));
     let garbage = [0u8; 100];
-    refused(KLOG_ERR_CORRUPT_MESSAGE, "", |e| {
+    refused(KLOG_ERR_CORRUPT_MESSAGE, "", |e| unsafe {
         klog_decode_packed(
             garbage.as_ptr().cast(),
             100,
@@ -354,10 +354,10 @@ fn control_records_are_given_only_when_asked_for() {
     let root = tempfile::tempdir().unwrap();
     let owner = manager(root.path());
     let t = log(owner, "t");
-    ok(|e| klog_append_marker(t, 1, 0, 1, 0, null_mut(), e));
+    ok(|e| unsafe { klog_append_marker(t, 1, 0, 1, 0, null_mut(), e) });
     let mut buf = vec![0u8; 1024];
     let mut read = init!(klog_read_result);
-    ok(|e| {
+    ok(|e| unsafe {
         klog_read(
             t,
             0,
@@ -386,7 +386,7 @@ fn a_batch_says_what_its_options_say() {
     let mut buf = [0u8; 200];
     let mut needed = 0;
     let mut with = |options: &klog_append_options, base| {
-        call(|e| {
+        call(|e| unsafe {
             klog_encode(
                 &raw const one,
                 1,
@@ -431,13 +431,13 @@ fn a_batch_says_what_its_options_say() {
         (9, 3, 70)
     );
     assert!(header.attributes.is_transactional());
-    ok(|e| klog_encode(null(), 0, null(), 0, null_mut(), 0, &raw mut needed, e));
+    ok(|e| unsafe { klog_encode(null(), 0, null(), 0, null_mut(), 0, &raw mut needed, e) });
     assert_eq!(needed, 0, "no records are no batch");
-    let err = refused(KLOG_ERR_NULL_ARGUMENT, "records", |e| {
+    let err = refused(KLOG_ERR_NULL_ARGUMENT, "records", |e| unsafe {
         klog_encode(null(), 1, null(), 0, null_mut(), 0, null_mut(), e)
     });
     assert_eq!(err.status, KLOG_ERR_NULL_ARGUMENT);
-    refused(KLOG_ERR_NULL_ARGUMENT, "packed", |e| {
+    refused(KLOG_ERR_NULL_ARGUMENT, "packed", |e| unsafe {
         klog_encode_packed(null(), 8, null(), 0, null_mut(), 0, null_mut(), e)
     });
 }
@@ -450,28 +450,28 @@ fn decoding_names_what_is_null() {
     for (part, call) in [
         (
             "batches",
-            &(|e| klog_decode(null(), 9, 0, null_mut(), 0, null_mut(), 0, out, e))
+            &(|e| unsafe { klog_decode(null(), 9, 0, null_mut(), 0, null_mut(), 0, out, e) })
                 as &dyn Fn(*mut klog_error) -> klog_status,
         ),
-        ("records", &|e| {
+        ("records", &|e| unsafe {
             klog_decode(null(), 0, 0, null_mut(), 1, null_mut(), 0, out, e)
         }),
-        ("buf", &|e| {
+        ("buf", &|e| unsafe {
             klog_decode(null(), 0, 0, null_mut(), 0, null_mut(), 1, out, e)
         }),
-        ("out", &|e| {
+        ("out", &|e| unsafe {
             klog_decode(some, 10, 0, null_mut(), 0, null_mut(), 0, null_mut(), e)
         }),
-        ("buf", &|e| {
+        ("buf", &|e| unsafe {
             klog_decode_packed(some, 10, 0, null_mut(), 0, out, e)
         }),
-        ("out", &|e| {
+        ("out", &|e| unsafe {
             klog_decode_packed(some, 10, 0, null_mut(), 0, null_mut(), e)
         }),
     ] {
         refused(KLOG_ERR_NULL_ARGUMENT, part, call);
     }
-    refused(KLOG_ERR_INVALID_ARGUMENT, "flags", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "flags", |e| unsafe {
         klog_decode(
             some,
             10,

@@ -18,7 +18,7 @@ fn arrays_packed_buffers_and_batches_are_three_forms_of_the_same() {
     let t = log(owner, "t");
     append_an_array(t);
     let mut cursor = klog_cursor { id: 0 };
-    ok(|e| klog_cursor_open(t, 0, null(), &raw mut cursor, e));
+    ok(|e| unsafe { klog_cursor_open(t, 0, null(), &raw mut cursor, e) });
     append_what_comes_packed(t, cursor);
     append_what_comes_as_a_batch(t);
     check_three_copies(cursor);
@@ -51,7 +51,7 @@ fn append_an_array(t: klog_log) {
         r.timestamp_ms = 100 + i as i64;
     }
     let mut result = init!(klog_append_result);
-    ok(|e| klog_append(t, records.as_ptr(), 3, null(), &raw mut result, e));
+    ok(|e| unsafe { klog_append(t, records.as_ptr(), 3, null(), &raw mut result, e) });
     assert_eq!(
         (
             result.first_offset,
@@ -68,8 +68,9 @@ fn append_what_comes_packed(t: klog_log, cursor: klog_cursor) {
     let mut result = init!(klog_append_result);
     let mut packed = vec![0u8; 4096];
     let mut read = init!(klog_read_result);
-    let small =
-        call(|e| klog_cursor_next_packed(cursor, packed.as_mut_ptr().cast(), 60, &raw mut read, e));
+    let small = call(|e| unsafe {
+        klog_cursor_next_packed(cursor, packed.as_mut_ptr().cast(), 60, &raw mut read, e)
+    });
     assert_eq!(
         (small.0, read.bytes_needed),
         (KLOG_ERR_BUFFER_TOO_SMALL, 32 + 56)
@@ -78,7 +79,7 @@ fn append_what_comes_packed(t: klog_log, cursor: klog_cursor) {
         small.1,
         "the next record needs a buffer of 88 bytes, but it has 60"
     );
-    ok(|e| {
+    ok(|e| unsafe {
         klog_cursor_next_packed(
             cursor,
             packed.as_mut_ptr().cast(),
@@ -92,8 +93,8 @@ fn append_what_comes_packed(t: klog_log, cursor: klog_cursor) {
         (1, 0, 1),
         "one entry fits, the rest comes later"
     );
-    ok(|e| klog_cursor_seek(cursor, 0, e));
-    ok(|e| {
+    ok(|e| unsafe { klog_cursor_seek(cursor, 0, e) });
+    ok(|e| unsafe {
         klog_cursor_next_packed(
             cursor,
             packed.as_mut_ptr().cast(),
@@ -105,7 +106,7 @@ fn append_what_comes_packed(t: klog_log, cursor: klog_cursor) {
     assert_eq!((read.records, read.next_offset), (3, 3));
     packed.truncate(read.bytes as usize);
     // What only reading sets must be cleared before it is appended: offsets are ignored, the kind is the same.
-    ok(|e| {
+    ok(|e| unsafe {
         klog_append_packed(
             t,
             packed.as_ptr().cast(),
@@ -123,7 +124,7 @@ fn append_what_comes_as_a_batch(t: klog_log) {
     let mut result = init!(klog_append_result);
     let mut read = init!(klog_read_result);
     let mut batch = vec![0u8; 4096];
-    ok(|e| {
+    ok(|e| unsafe {
         klog_read(
             t,
             0,
@@ -144,7 +145,7 @@ fn append_what_comes_as_a_batch(t: klog_log) {
         (2, 6, 0, 0)
     );
     let first_len = (read.bytes / 2) as usize;
-    ok(|e| {
+    ok(|e| unsafe {
         klog_append_batches(
             t,
             batch.as_ptr().cast(),
@@ -160,15 +161,15 @@ fn append_what_comes_as_a_batch(t: klog_log) {
     );
     let err = refused(KLOG_ERR_INVALID_RECORD, "one batch", |e| {
         let twice = [&batch[..first_len], &batch[..first_len]].concat();
-        klog_append_batches(t, twice.as_ptr().cast(), twice.len(), null(), null_mut(), e)
+        unsafe { klog_append_batches(t, twice.as_ptr().cast(), twice.len(), null(), null_mut(), e) }
     });
     assert_eq!(err.kafka_code, 87);
     let mut torn = batch[..first_len].to_vec();
     torn[first_len - 1] ^= 1;
-    refused(KLOG_ERR_CORRUPT_MESSAGE, "checksum", |e| {
+    refused(KLOG_ERR_CORRUPT_MESSAGE, "checksum", |e| unsafe {
         klog_append_batches(t, torn.as_ptr().cast(), torn.len(), null(), null_mut(), e)
     });
-    refused(KLOG_ERR_CORRUPT_MESSAGE, "ends inside", |e| {
+    refused(KLOG_ERR_CORRUPT_MESSAGE, "ends inside", |e| unsafe {
         klog_append_batches(t, batch.as_ptr().cast(), 30, null(), null_mut(), e)
     });
 }
@@ -176,9 +177,9 @@ fn append_what_comes_as_a_batch(t: klog_log) {
 /// All copies read alike.
 fn check_three_copies(cursor: klog_cursor) {
     let mut read = init!(klog_read_result);
-    ok(|e| klog_cursor_seek(cursor, 0, e));
+    ok(|e| unsafe { klog_cursor_seek(cursor, 0, e) });
     let mut places = [record(b"", b""); 64];
-    ok(|e| klog_cursor_next(cursor, places.as_mut_ptr(), 64, &raw mut read, e));
+    ok(|e| unsafe { klog_cursor_next(cursor, places.as_mut_ptr(), 64, &raw mut read, e) });
     assert_eq!(read.records, 9);
     let bytes = |p: *const std::ffi::c_void, len: u64| {
         // SAFETY: lent by the cursor until its next call.
@@ -203,11 +204,11 @@ fn check_three_copies(cursor: klog_cursor) {
         }
     }
     assert_eq!(
-        klog_cursor_next(cursor, places.as_mut_ptr(), 64, &raw mut read, null_mut()),
+        unsafe { klog_cursor_next(cursor, places.as_mut_ptr(), 64, &raw mut read, null_mut()) },
         KLOG_ERR_END
     );
     assert_eq!(read.next_offset, 9, "END says where the log ends");
-    refused(KLOG_ERR_END, "no more records", |e| {
+    refused(KLOG_ERR_END, "no more records", |e| unsafe {
         klog_cursor_next(cursor, places.as_mut_ptr(), 64, &raw mut read, e)
     });
 }
@@ -220,14 +221,14 @@ fn hc44_b_no_pointer_is_kept() {
     for round in 0..50u8 {
         let mut value = vec![round; 1000];
         let one = record(b"k", &value);
-        ok(|e| klog_append(t, &raw const one, 1, null(), null_mut(), e));
+        ok(|e| unsafe { klog_append(t, &raw const one, 1, null(), null_mut(), e) });
         value.fill(0xdb);
     }
     let mut cursor = klog_cursor { id: 0 };
-    ok(|e| klog_cursor_open(t, 0, null(), &raw mut cursor, e));
+    ok(|e| unsafe { klog_cursor_open(t, 0, null(), &raw mut cursor, e) });
     let mut places = [record(b"", b""); 64];
     let mut read = init!(klog_read_result);
-    ok(|e| klog_cursor_next(cursor, places.as_mut_ptr(), 64, &raw mut read, e));
+    ok(|e| unsafe { klog_cursor_next(cursor, places.as_mut_ptr(), 64, &raw mut read, e) });
     for (i, place) in places.iter().take(50).enumerate() {
         // SAFETY: lent by the cursor.
         let value = unsafe {
@@ -248,7 +249,7 @@ fn an_older_leader_epoch_is_fenced_unless_it_is_asked_for() {
         let mut options = init!(klog_append_options);
         options.flags = KLOG_APPEND_HAS_EPOCH | flags;
         options.leader_epoch = epoch;
-        klog_append(t, &raw const one, 1, &raw const options, null_mut(), err)
+        unsafe { klog_append(t, &raw const one, 1, &raw const options, null_mut(), err) }
     };
     ok(|e| append(5, 0, e));
     refused(KLOG_ERR_FENCED_LEADER_EPOCH, "older", |e| append(4, 0, e));

@@ -84,7 +84,7 @@ fn missing_directories_are_made_when_asked_for() {
     options.dirs = paths.as_ptr();
     options.dir_count = 1;
     let mut manager = klog_manager { id: 0 };
-    ok(|e| klog_manager_open(&raw const options, &raw mut manager, e));
+    ok(|e| unsafe { klog_manager_open(&raw const options, &raw mut manager, e) });
     close(manager);
     assert!(dir.join(".kafka_cleanshutdown").exists());
 }
@@ -107,7 +107,9 @@ fn hc44_d_a_second_open_fails_also_by_another_path_and_the_first_goes_on() {
     }
     assert_eq!(snapshot(&dir), before);
     let mut offset = -1;
-    ok(|e| klog_append_one(t, null(), 0, b"v".as_ptr().cast(), 1, 5, &raw mut offset, e));
+    ok(|e| unsafe {
+        klog_append_one(t, null(), 0, b"v".as_ptr().cast(), 1, 5, &raw mut offset, e)
+    });
     assert_eq!(offset, 0);
     close(first);
     close(manager(&link));
@@ -119,7 +121,7 @@ fn hc44_d_a_forked_child_may_only_close_and_the_parent_keeps_its_lock() {
     let owner = manager(root.path());
     let t = log(owner, "t");
     let mut cursor = klog_cursor { id: 0 };
-    ok(|e| klog_cursor_open(t, 0, null(), &raw mut cursor, e));
+    ok(|e| unsafe { klog_cursor_open(t, 0, null(), &raw mut cursor, e) });
     let before = snapshot(root.path());
     // SAFETY: the child calls the library, which this is the test of, and ends by _exit.
     let child = unsafe { libc::fork() };
@@ -127,18 +129,30 @@ fn hc44_d_a_forked_child_may_only_close_and_the_parent_keeps_its_lock() {
         let mut wrong = 0;
         let mut end = 0;
         let mut expect = |status: klog_status, wanted: i32| wrong += i32::from(status != wanted);
-        expect(klog_log_end_offset(t, &raw mut end), KLOG_ERR_FORKED);
         expect(
-            klog_append_one(t, null(), 0, null(), 0, 1, null_mut(), null_mut()),
+            unsafe { klog_log_end_offset(t, &raw mut end) },
             KLOG_ERR_FORKED,
         );
-        expect(klog_flush_all(owner, 0, null_mut()), KLOG_ERR_FORKED);
-        expect(klog_cursor_seek(cursor, 0, null_mut()), KLOG_ERR_FORKED);
+        expect(
+            unsafe { klog_append_one(t, null(), 0, null(), 0, 1, null_mut(), null_mut()) },
+            KLOG_ERR_FORKED,
+        );
+        expect(
+            unsafe { klog_flush_all(owner, 0, null_mut()) },
+            KLOG_ERR_FORKED,
+        );
+        expect(
+            unsafe { klog_cursor_seek(cursor, 0, null_mut()) },
+            KLOG_ERR_FORKED,
+        );
         expect(klog_cursor_close(cursor), KLOG_OK);
         expect(klog_log_close(t), KLOG_OK);
-        expect(klog_manager_close(owner, 0, -1, null_mut()), KLOG_OK);
         expect(
-            klog_manager_close(owner, 0, -1, null_mut()),
+            unsafe { klog_manager_close(owner, 0, -1, null_mut()) },
+            KLOG_OK,
+        );
+        expect(
+            unsafe { klog_manager_close(owner, 0, -1, null_mut()) },
             KLOG_ERR_STALE_HANDLE,
         );
         // SAFETY: ends the child without running what the parent registered.
@@ -156,7 +170,7 @@ fn hc44_d_a_forked_child_may_only_close_and_the_parent_keeps_its_lock() {
         open_manager(&[root.path()], e).0
     });
     let mut offset = -1;
-    ok(|e| klog_append_one(t, null(), 0, null(), 0, 1, &raw mut offset, e));
+    ok(|e| unsafe { klog_append_one(t, null(), 0, null(), 0, 1, &raw mut offset, e) });
     assert_eq!(offset, 0);
     close(owner);
 }
@@ -166,7 +180,7 @@ fn whose_a_directory_is_is_written_on_request_only() {
     let root = tempfile::tempdir().unwrap();
     let owner = manager(root.path());
     let file = root.path().join("meta.properties");
-    let create = |cluster: &str, node, id: *const u8, e| {
+    let create = |cluster: &str, node, id: *const u8, e| unsafe {
         klog_meta_create(
             owner,
             0,
@@ -196,7 +210,7 @@ fn whose_a_directory_is_is_written_on_request_only() {
             create(cluster, node, [id; 16].as_ptr(), e)
         });
     }
-    refused(KLOG_ERR_NULL_ARGUMENT, "cluster_id", |e| {
+    refused(KLOG_ERR_NULL_ARGUMENT, "cluster_id", |e| unsafe {
         klog_meta_create(owner, 0, null(), 1, 1, null(), e)
     });
     assert_eq!(std::fs::read(&file).unwrap(), written);

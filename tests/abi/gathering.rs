@@ -25,7 +25,7 @@ fn manager(dir: &std::path::Path) -> klog_manager {
 fn add(appender: klog_appender, value: &[u8]) -> u64 {
     let one = record(b"k", value);
     let mut ticket = 0;
-    ok(|e| klog_appender_add(appender, &raw const one, 1, -1, &raw mut ticket, e));
+    ok(|e| unsafe { klog_appender_add(appender, &raw const one, 1, -1, &raw mut ticket, e) });
     ticket
 }
 
@@ -33,14 +33,16 @@ fn add(appender: klog_appender, value: &[u8]) -> u64 {
 fn got(appender: klog_appender, ticket: u64, timeout_ms: i64) -> (klog_status, i64) {
     let mut out = init!(klog_append_result);
     out.first_offset = -7;
-    let status = klog_appender_wait(
-        appender,
-        ticket,
-        timeout_ms,
-        NEVER,
-        &raw mut out,
-        null_mut(),
-    );
+    let status = unsafe {
+        klog_appender_wait(
+            appender,
+            ticket,
+            timeout_ms,
+            NEVER,
+            &raw mut out,
+            null_mut(),
+        )
+    };
     (status, out.first_offset)
 }
 
@@ -48,7 +50,7 @@ fn open_appender(t: klog_log, change: impl FnOnce(&mut klog_appender_options)) -
     let mut options = init!(klog_appender_options);
     change(&mut options);
     let mut appender = klog_appender { id: 0 };
-    ok(|e| klog_appender_open(t, &raw const options, &raw mut appender, e));
+    ok(|e| unsafe { klog_appender_open(t, &raw const options, &raw mut appender, e) });
     appender
 }
 
@@ -67,13 +69,15 @@ fn an_appender_collects_and_tells_each_its_offsets() {
         append(source);
         append(source);
         let mut cursor = klog_cursor { id: 0 };
-        ok(|e| klog_cursor_open(source, 0, null(), &raw mut cursor, e));
-        ok(|e| klog_cursor_next_packed(cursor, buf.as_mut_ptr().cast(), 4096, &raw mut read, e));
+        ok(|e| unsafe { klog_cursor_open(source, 0, null(), &raw mut cursor, e) });
+        ok(|e| unsafe {
+            klog_cursor_next_packed(cursor, buf.as_mut_ptr().cast(), 4096, &raw mut read, e)
+        });
         buf.truncate(read.bytes as usize);
         buf
     };
     let mut third = 0;
-    ok(|e| {
+    ok(|e| unsafe {
         klog_appender_add_packed(
             appender,
             packed.as_ptr().cast(),
@@ -84,55 +88,55 @@ fn an_appender_collects_and_tells_each_its_offsets() {
         )
     });
     let mut none = 7;
-    ok(|e| klog_appender_add(appender, null(), 0, 0, &raw mut none, e));
+    ok(|e| unsafe { klog_appender_add(appender, null(), 0, 0, &raw mut none, e) });
     assert_eq!((none, got(appender, 0, 0)), (0, (KLOG_OK, -1)));
     assert_eq!(got(appender, first, 0), (KLOG_ERR_TIMED_OUT, -7));
     let cancel = token();
     let cancelled = woken(
-        || klog_appender_wait(appender, first, -1, cancel, null_mut(), null_mut()),
+        || unsafe { klog_appender_wait(appender, first, -1, cancel, null_mut(), null_mut()) },
         || assert_eq!(klog_cancel_fire(cancel), KLOG_OK),
     );
     assert_eq!(cancelled, KLOG_ERR_CANCELLED);
     assert_eq!(end_offset(t), 0);
-    ok(|e| klog_appender_flush(appender, -1, e));
+    ok(|e| unsafe { klog_appender_flush(appender, -1, e) });
     assert_eq!(end_offset(t), 4);
     assert_eq!(got(appender, second, 0), (KLOG_OK, 1));
     let mut out = init!(klog_append_result);
-    ok(|e| klog_appender_wait(appender, third, 0, NEVER, &raw mut out, e));
+    ok(|e| unsafe { klog_appender_wait(appender, third, 0, NEVER, &raw mut out, e) });
     assert_eq!((out.first_offset, out.last_offset, out.records), (2, 3, 2));
     assert_eq!(got(appender, 9, 0), (KLOG_ERR_INVALID_ARGUMENT, -7));
     let late = add(appender, b"c");
     let closed = woken(
         || got(appender, late, -1),
-        || ok(|e| klog_appender_close(appender, 0, e)),
+        || ok(|e| unsafe { klog_appender_close(appender, 0, e) }),
     );
     assert_eq!(closed, (KLOG_OK, 4));
-    refused(KLOG_ERR_STALE_HANDLE, "closed", |e| {
+    refused(KLOG_ERR_STALE_HANDLE, "closed", |e| unsafe {
         klog_appender_close(appender, 0, e)
     });
     let appender = open_appender(t, hour);
     let lost = add(appender, b"d");
     let closed = woken(
         || got(appender, lost, -1).0,
-        || ok(|e| klog_appender_close(appender, KLOG_CLOSE_DISCARD, e)),
+        || ok(|e| unsafe { klog_appender_close(appender, KLOG_CLOSE_DISCARD, e) }),
     );
     assert_eq!(closed, KLOG_ERR_CLOSED);
     assert_eq!(end_offset(t), 5);
     let appender = open_appender(t, hour);
     let kept = add(appender, b"k");
-    ok(|e| klog_appender_close(appender, KLOG_CLOSE_KEEP_RESULTS, e));
+    ok(|e| unsafe { klog_appender_close(appender, KLOG_CLOSE_KEEP_RESULTS, e) });
     assert_eq!(got(appender, kept, 0), (KLOG_OK, 5));
-    ok(|e| klog_appender_close(appender, 0, e));
+    ok(|e| unsafe { klog_appender_close(appender, 0, e) });
     assert_eq!(got(appender, kept, 0).0, KLOG_ERR_STALE_HANDLE);
     let appender = open_appender(t, hour);
     let queued = add(appender, b"e");
     let ended = woken(|| got(appender, queued, -1), || close(owner));
     assert_eq!(ended, (KLOG_OK, 6));
     let one = record(b"k", b"v");
-    refused(KLOG_ERR_CLOSED, "closed", |e| {
+    refused(KLOG_ERR_CLOSED, "closed", |e| unsafe {
         klog_appender_add(appender, &raw const one, 1, -1, null_mut(), e)
     });
-    ok(|e| klog_appender_close(appender, 0, e));
+    ok(|e| unsafe { klog_appender_close(appender, 0, e) });
 }
 
 #[test]
@@ -145,7 +149,7 @@ fn a_manager_with_threads_appends_what_nobody_waits_for() {
     options_of_manager.dir_count = 1;
     options_of_manager.background_threads = 1;
     let mut owner = klog_manager { id: 0 };
-    ok(|e| klog_manager_open(&raw const options_of_manager, &raw mut owner, e));
+    ok(|e| unsafe { klog_manager_open(&raw const options_of_manager, &raw mut owner, e) });
     let t = log(owner, "t");
     let appender = open_appender(t, |o| o.linger_us = 1000);
     add(appender, b"a");
@@ -169,7 +173,7 @@ fn wrong_options_of_an_appender_are_named() {
         options.append = &raw const append;
         change(&mut options);
         let mut appender = klog_appender { id: 7 };
-        refused(KLOG_ERR_INVALID_ARGUMENT, part, |e| {
+        refused(KLOG_ERR_INVALID_ARGUMENT, part, |e| unsafe {
             klog_appender_open(t, &raw const options, &raw mut appender, e)
         });
         assert_eq!(appender.id, 0);
@@ -186,25 +190,27 @@ fn wrong_options_of_an_appender_are_named() {
     wrong("origin", |_| (), |a| a.origin = KLOG_ORIGIN_REPLICATION);
     let appender = open_appender(t, |_| ());
     let n = KLOG_ERR_NULL_ARGUMENT;
-    refused(n, "records", |e| {
+    refused(n, "records", |e| unsafe {
         klog_appender_add(appender, null(), 1, 0, null_mut(), e)
     });
-    refused(n, "packed", |e| {
+    refused(n, "packed", |e| unsafe {
         klog_appender_add_packed(appender, null(), 1, 0, null_mut(), e)
     });
-    refused(n, "out", |e| klog_appender_open(t, null(), null_mut(), e));
+    refused(n, "out", |e| unsafe {
+        klog_appender_open(t, null(), null_mut(), e)
+    });
     let mut one = record(b"k", b"v");
     one.flags = KLOG_RECORD_CONTROL;
-    refused(KLOG_ERR_INVALID_ARGUMENT, "record 0", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "record 0", |e| unsafe {
         klog_appender_add(appender, &raw const one, 1, 0, null_mut(), e)
     });
-    refused(KLOG_ERR_INVALID_ARGUMENT, "timeout_ms", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "timeout_ms", |e| unsafe {
         klog_appender_flush(appender, -2, e)
     });
-    refused(KLOG_ERR_INVALID_ARGUMENT, "flags", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "flags", |e| unsafe {
         klog_appender_close(appender, KLOG_CLOSE_ABANDON, e)
     });
-    ok(|e| klog_appender_close(appender, 0, e));
+    ok(|e| unsafe { klog_appender_close(appender, 0, e) });
     close(owner);
 }
 
@@ -222,7 +228,7 @@ fn many_logs_are_appended_to_in_one_call_with_an_answer_each() {
     let root = tempfile::tempdir().unwrap();
     let owner = manager(root.path());
     let (t, u, gone) = (log(owner, "t"), log(owner, "u"), log(owner, "gone"));
-    ok(|e| klog_log_delete(gone, 0, e));
+    ok(|e| unsafe { klog_log_delete(gone, 0, e) });
     let two = [record(b"k", b"a"), record(b"k", b"b")];
     let mut good = [
         item(t, &two),
@@ -232,7 +238,7 @@ fn many_logs_are_appended_to_in_one_call_with_an_answer_each() {
     ];
     let mut synced = init!(klog_append_options);
     synced.durability = KLOG_DURABILITY_FSYNC;
-    ok(|e| klog_append_many(owner, good.as_mut_ptr(), 4, &raw const synced, e));
+    ok(|e| unsafe { klog_append_many(owner, good.as_mut_ptr(), 4, &raw const synced, e) });
     let told = |items: &[klog_append_item]| -> Vec<(i32, i64, i64)> {
         items
             .iter()
@@ -242,7 +248,7 @@ fn many_logs_are_appended_to_in_one_call_with_an_answer_each() {
     assert_eq!(told(&good), [(0, 0, 1), (0, 0, 0), (0, 2, 2), (0, -1, -1)]);
     let mut info = init!(klog_log_info);
     for log in [t, u] {
-        ok(|e| klog_log_get_info(log, &raw mut info, e));
+        ok(|e| unsafe { klog_log_get_info(log, &raw mut info, e) });
         assert_eq!(info.recovery_point, info.log_end_offset);
     }
     // One that fails does not hold up the others; the answer is the first failure.
@@ -257,7 +263,7 @@ fn many_logs_are_appended_to_in_one_call_with_an_answer_each() {
         item(u, &two),
     ];
     mixed[4].reserved = 1;
-    let err = refused(KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, "gone-0", |e| {
+    let err = refused(KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, "gone-0", |e| unsafe {
         klog_append_many(owner, mixed.as_mut_ptr(), 5, null(), e)
     });
     assert_eq!(err.kafka_code, 3);
@@ -279,13 +285,15 @@ fn many_logs_are_appended_to_in_one_call_with_an_answer_each() {
     // What is wrong with the call itself leaves everything.
     let mut options = init!(klog_append_options);
     options.flags = KLOG_APPEND_IF_LOG_END;
-    refused(KLOG_ERR_INVALID_ARGUMENT, "KLOG_APPEND_IF_LOG_END", |e| {
-        klog_append_many(owner, good.as_mut_ptr(), 4, &raw const options, e)
-    });
-    refused(KLOG_ERR_NULL_ARGUMENT, "items", |e| {
+    refused(
+        KLOG_ERR_INVALID_ARGUMENT,
+        "KLOG_APPEND_IF_LOG_END",
+        |e| unsafe { klog_append_many(owner, good.as_mut_ptr(), 4, &raw const options, e) },
+    );
+    refused(KLOG_ERR_NULL_ARGUMENT, "items", |e| unsafe {
         klog_append_many(owner, null_mut(), 1, null(), e)
     });
-    refused(KLOG_ERR_NULL_HANDLE, "", |e| {
+    refused(KLOG_ERR_NULL_HANDLE, "", |e| unsafe {
         klog_append_many(klog_manager { id: 0 }, good.as_mut_ptr(), 4, null(), e)
     });
     assert_eq!(end_offset(t), 5);
@@ -293,8 +301,10 @@ fn many_logs_are_appended_to_in_one_call_with_an_answer_each() {
     let mut buf = vec![0u8; 4096];
     let mut read = init!(klog_read_result);
     let mut cursor = klog_cursor { id: 0 };
-    ok(|e| klog_cursor_open(t, 0, null(), &raw mut cursor, e));
-    ok(|e| klog_cursor_next_packed(cursor, buf.as_mut_ptr().cast(), 4096, &raw mut read, e));
+    ok(|e| unsafe { klog_cursor_open(t, 0, null(), &raw mut cursor, e) });
+    ok(|e| unsafe {
+        klog_cursor_next_packed(cursor, buf.as_mut_ptr().cast(), 4096, &raw mut read, e)
+    });
     // SAFETY: integers and pointers, for which zero is a value.
     let mut packed: [klog_packed_item; 2] = unsafe { std::mem::zeroed() };
     packed[0].log = u;
@@ -303,7 +313,7 @@ fn many_logs_are_appended_to_in_one_call_with_an_answer_each() {
     packed[1].log = u;
     packed[1].packed = b"nonsense".as_ptr().cast();
     packed[1].len = 8;
-    refused(KLOG_ERR_INVALID_ARGUMENT, "packed buffer", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "packed buffer", |e| unsafe {
         klog_append_many_packed(owner, packed.as_mut_ptr(), 2, null(), e)
     });
     assert_eq!((packed[0].status, packed[0].first_offset), (KLOG_OK, 1));
@@ -328,8 +338,8 @@ fn closing_the_manager_stores_the_queues_unless_it_abandons() {
         }
         let deleted = log(owner, "deleted");
         add(open_appender(deleted, |_| {}), b"a");
-        ok(|e| klog_log_delete(deleted, 0, e));
-        ok(|e| klog_manager_close(owner, flags, -1, e));
+        ok(|e| unsafe { klog_log_delete(deleted, 0, e) });
+        ok(|e| unsafe { klog_manager_close(owner, flags, -1, e) });
 
         let owner = manager(root.path());
         assert_eq!(
@@ -356,7 +366,10 @@ fn closing_the_manager_reports_queued_records_that_were_rejected() {
         } else {
             KLOG_ERR_MESSAGE_TOO_LARGE
         };
-        assert_eq!(klog_manager_close(owner, 0, -1, null_mut()), expected);
+        assert_eq!(
+            unsafe { klog_manager_close(owner, 0, -1, null_mut()) },
+            expected
+        );
         assert!(root.path().join(".kafka_cleanshutdown").exists());
         let owner = manager(root.path());
         assert_eq!(end_offset(log(owner, "t")), 1);
@@ -372,6 +385,6 @@ fn closing_the_manager_reports_a_rejection_that_happened_before() {
     add(appender, &vec![0; 2 << 20]);
     let accepted = add(appender, b"a");
     assert_eq!(got(appender, accepted, -1), (KLOG_OK, 0));
-    let closed = klog_manager_close(owner, 0, -1, null_mut());
+    let closed = unsafe { klog_manager_close(owner, 0, -1, null_mut()) };
     assert_eq!(closed, KLOG_ERR_MESSAGE_TOO_LARGE);
 }

@@ -19,7 +19,7 @@ fn append_ten(t: klog_log, prefix: &str) {
         .map(|offset| format!("{prefix}{offset}"))
         .collect();
     let records: Vec<_> = values.iter().map(|v| record(b"k", v.as_bytes())).collect();
-    ok(|e| klog_append(t, records.as_ptr(), 10, null(), null_mut(), e));
+    ok(|e| unsafe { klog_append(t, records.as_ptr(), 10, null(), null_mut(), e) });
 }
 
 /// Asks for the size of a record, and then for its value.
@@ -68,10 +68,10 @@ fn a_get_returns_what_the_log_has_now() {
     assert_eq!(get(t, 11), Err(KLOG_ERR_OFFSET_OUT_OF_RANGE));
     assert_eq!(get(t, 3).unwrap(), "old3");
 
-    ok(|e| klog_truncate_to(t, 0, null_mut(), e));
+    ok(|e| unsafe { klog_truncate_to(t, 0, null_mut(), e) });
     append_ten(t, "new");
     assert_eq!(get(t, 4).unwrap(), "new4");
-    ok(|e| klog_delete_records(t, 6, null_mut(), e));
+    ok(|e| unsafe { klog_delete_records(t, 6, null_mut(), e) });
     assert_eq!(get(t, 5), Err(KLOG_ERR_OFFSET_OUT_OF_RANGE));
     assert_eq!(get(t, KLOG_OFFSET_EARLIEST).unwrap(), "new6");
     close(owner);
@@ -111,7 +111,7 @@ fn the_timestamp_zero_means_now_in_a_single_append() {
     let owner = manager(root.path());
     let t = log(owner, "t");
     let before = klog::Clock::now(&klog::SystemClock).0;
-    ok(|e| klog_append_one(t, null(), 0, null(), 0, 0, null_mut(), e));
+    ok(|e| unsafe { klog_append_one(t, null(), 0, null(), 0, 0, null_mut(), e) });
     let (mut found, mut buffer) = (record(b"", b""), [0u8; 100]);
     let buf = buffer.as_mut_ptr().cast();
     // SAFETY: all pointers are null or writable.

@@ -1,6 +1,10 @@
 //! The C ABI under good and bad input: every misuse answers a status and a message that names what and where, creates
 //! nothing and loses nothing (c-abi.md; hard-cases.md HC44 (a), (b), (d)).
 #![allow(
+    clippy::undocumented_unsafe_blocks,
+    reason = "each block is one call of the C ABI, with pointers to local values"
+)]
+#![allow(
     clippy::unwrap_used,
     clippy::panic,
     clippy::disallowed_methods,

@@ -30,7 +30,7 @@ fn open_with(dir: &Path, flags: u32, threads: u32) -> klog_manager {
     options.flags = flags;
     options.background_threads = threads;
     let mut manager = klog_manager { id: 0 };
-    ok(|e| klog_manager_open(&raw const options, &raw mut manager, e));
+    ok(|e| unsafe { klog_manager_open(&raw const options, &raw mut manager, e) });
     manager
 }
 
@@ -41,13 +41,13 @@ fn follow(dir: &Path) -> klog_manager {
 fn existing(manager: klog_manager, topic: &str) -> klog_log {
     let topic = CString::new(topic).unwrap();
     let mut log = NO_LOG;
-    ok(|e| klog_log_open(manager, topic.as_ptr(), NTS, 0, null(), &raw mut log, e));
+    ok(|e| unsafe { klog_log_open(manager, topic.as_ptr(), NTS, 0, null(), &raw mut log, e) });
     log
 }
 
 fn append(log: klog_log, count: usize) {
     for _ in 0..count {
-        ok(|e| klog_append_one(log, null(), 0, null(), 0, 1, null_mut(), e));
+        ok(|e| unsafe { klog_append_one(log, null(), 0, null(), 0, 1, null_mut(), e) });
     }
 }
 
@@ -73,7 +73,7 @@ fn times(dir: &Path) -> Vec<(PathBuf, SystemTime)> {
 fn batch_of(log: klog_log) -> Vec<u8> {
     let mut bytes = vec![0u8; 4096];
     let mut result = init!(klog_read_result);
-    ok(|e| {
+    ok(|e| unsafe {
         klog_read(
             log,
             0,
@@ -105,15 +105,17 @@ fn open_log(
     options.topic_id = [topic_id; 16];
     let name = CString::new(name).unwrap();
     let mut opened = NO_LOG;
-    klog_log_open(
-        manager,
-        name.as_ptr(),
-        NTS,
-        0,
-        &raw const options,
-        &raw mut opened,
-        err,
-    )
+    unsafe {
+        klog_log_open(
+            manager,
+            name.as_ptr(),
+            NTS,
+            0,
+            &raw const options,
+            &raw mut opened,
+            err,
+        )
+    }
 }
 
 /// Every call that would change something.
@@ -126,60 +128,71 @@ fn changing<'c>(
     vec![
         (
             "klog_append",
-            Box::new(move |e| klog_append(t, values.as_ptr(), 1, null(), null_mut(), e)),
+            Box::new(move |e| unsafe { klog_append(t, values.as_ptr(), 1, null(), null_mut(), e) }),
         ),
         (
             "klog_append_one",
-            Box::new(move |e| klog_append_one(t, null(), 0, null(), 0, 1, null_mut(), e)),
+            Box::new(move |e| unsafe {
+                klog_append_one(t, null(), 0, null(), 0, 1, null_mut(), e)
+            }),
         ),
         (
             "klog_append_batches",
-            Box::new(move |e| {
+            Box::new(move |e| unsafe {
                 klog_append_batches(t, batch.as_ptr().cast(), batch.len(), null(), null_mut(), e)
             }),
         ),
         (
             "klog_append_marker",
-            Box::new(move |e| klog_append_marker(t, 1, 0, 1, 0, null_mut(), e)),
+            Box::new(move |e| unsafe { klog_append_marker(t, 1, 0, 1, 0, null_mut(), e) }),
         ),
-        ("klog_roll", Box::new(move |e| klog_roll(t, null_mut(), e))),
-        ("klog_flush", Box::new(move |e| klog_flush(t, -1, 0, e))),
-        ("klog_flush_all", Box::new(move |e| klog_flush_all(m, 0, e))),
+        (
+            "klog_roll",
+            Box::new(move |e| unsafe { klog_roll(t, null_mut(), e) }),
+        ),
+        (
+            "klog_flush",
+            Box::new(move |e| unsafe { klog_flush(t, -1, 0, e) }),
+        ),
+        (
+            "klog_flush_all",
+            Box::new(move |e| unsafe { klog_flush_all(m, 0, e) }),
+        ),
         (
             "klog_checkpoint",
-            Box::new(move |e| klog_checkpoint(m, KLOG_CHECKPOINT_RECOVERY_POINT, e)),
+            Box::new(move |e| unsafe { klog_checkpoint(m, KLOG_CHECKPOINT_RECOVERY_POINT, e) }),
         ),
         (
             "klog_truncate_to",
-            Box::new(move |e| klog_truncate_to(t, 1, null_mut(), e)),
+            Box::new(move |e| unsafe { klog_truncate_to(t, 1, null_mut(), e) }),
         ),
         (
             "klog_truncate_fully",
-            Box::new(move |e| klog_truncate_fully(t, 1, -1, e)),
+            Box::new(move |e| unsafe { klog_truncate_fully(t, 1, -1, e) }),
         ),
         (
             "klog_delete_records",
-            Box::new(move |e| klog_delete_records(t, 1, null_mut(), e)),
+            Box::new(move |e| unsafe { klog_delete_records(t, 1, null_mut(), e) }),
         ),
         (
             "klog_retain",
-            Box::new(move |e| klog_retain(m, NO_LOG, 0, null_mut(), e)),
+            Box::new(move |e| unsafe { klog_retain(m, NO_LOG, 0, null_mut(), e) }),
         ),
         (
             "klog_retain of one",
-            Box::new(move |e| klog_retain(m, t, 0, null_mut(), e)),
+            Box::new(move |e| unsafe { klog_retain(m, t, 0, null_mut(), e) }),
         ),
         (
             "klog_log_delete",
-            Box::new(move |e| klog_log_delete(t, 0, e)),
+            Box::new(move |e| unsafe { klog_log_delete(t, 0, e) }),
         ),
         (
             "klog_epoch_assign",
-            Box::new(move |e| klog_epoch_assign(t, 3, 3, e)),
+            Box::new(move |e| unsafe { klog_epoch_assign(t, 3, 3, e) }),
         ),
         (
             "klog_high_watermark_set",
-            Box::new(move |e| klog_high_watermark_set(t, 1, null_mut(), e)),
+            Box::new(move |e| unsafe { klog_high_watermark_set(t, 1, null_mut(), e) }),
         ),
         (
             "klog_log_open, made",
@@ -224,16 +237,16 @@ fn every_call_that_changes_something_is_refused_and_nothing_is_touched() {
     }
     drop(calls);
     // What changes nothing is answered.
-    ok(|e| klog_retain(m, t, KLOG_DRY_RUN, null_mut(), e));
-    ok(|e| klog_manager_refresh(m, NO_LOG, e));
-    ok(|e| klog_manager_refresh(m, t, e));
+    ok(|e| unsafe { klog_retain(m, t, KLOG_DRY_RUN, null_mut(), e) });
+    ok(|e| unsafe { klog_manager_refresh(m, NO_LOG, e) });
+    ok(|e| unsafe { klog_manager_refresh(m, t, e) });
     let mut ticked = init!(klog_tick_result);
-    ok(|e| klog_tick(m, -1, 0, &raw mut ticked, e));
+    ok(|e| unsafe { klog_tick(m, -1, 0, &raw mut ticked, e) });
     assert_eq!((ticked.tasks_run, ticked.next_due_ms), (0, i64::MAX));
     let name = "t";
-    ok(|e| klog_log_retry(m, name.as_ptr().cast::<c_char>(), 1, 0, e));
+    ok(|e| unsafe { klog_log_retry(m, name.as_ptr().cast::<c_char>(), 1, 0, e) });
     let mut info = init!(klog_manager_info);
-    ok(|e| klog_manager_get_info(m, &raw mut info, e));
+    ok(|e| unsafe { klog_manager_get_info(m, &raw mut info, e) });
     assert_eq!((info.logs, info.bytes_truncated), (1, 40));
     close(m);
     assert_eq!((snapshot(root.path()), times(root.path())), before);
@@ -248,15 +261,16 @@ fn what_an_owner_does_is_seen_after_a_refresh_by_all_who_look() {
     let followers = [follow(root.path()), follow(root.path())];
     let seen = followers.map(|m| existing(m, "t"));
     let mut cursor = klog_cursor { id: 0 };
-    ok(|e| klog_cursor_open(seen[0], 0, null(), &raw mut cursor, e));
+    ok(|e| unsafe { klog_cursor_open(seen[0], 0, null(), &raw mut cursor, e) });
     // A call gives what lies in one segment.
     let next = || {
         let mut given = 0;
         loop {
             let mut records = [record(b"", b""); 100];
             let mut result = init!(klog_read_result);
-            let (status, message, _) =
-                call(|e| klog_cursor_next(cursor, records.as_mut_ptr(), 100, &raw mut result, e));
+            let (status, message, _) = call(|e| unsafe {
+                klog_cursor_next(cursor, records.as_mut_ptr(), 100, &raw mut result, e)
+            });
             if status == KLOG_ERR_END {
                 return given;
             }
@@ -266,29 +280,29 @@ fn what_an_owner_does_is_seen_after_a_refresh_by_all_who_look() {
     };
     assert_eq!(next(), 2);
     append(t, 3);
-    ok(|e| klog_roll(t, null_mut(), e));
+    ok(|e| unsafe { klog_roll(t, null_mut(), e) });
     append(t, 1);
     assert_eq!((end_offset(seen[0]), next()), (2, 0));
-    ok(|e| klog_manager_refresh(followers[0], seen[0], e));
+    ok(|e| unsafe { klog_manager_refresh(followers[0], seen[0], e) });
     assert_eq!((end_offset(seen[0]), next()), (6, 4));
     assert_eq!(end_offset(seen[1]), 2, "each looks for itself");
-    ok(|e| klog_manager_refresh(followers[1], NO_LOG, e));
+    ok(|e| unsafe { klog_manager_refresh(followers[1], NO_LOG, e) });
     assert_eq!(end_offset(seen[1]), 6);
     // A log of another manager is not this one's.
     refused(
         KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION,
         "belongs to another manager",
-        |e| klog_manager_refresh(followers[0], seen[1], e),
+        |e| unsafe { klog_manager_refresh(followers[0], seen[1], e) },
     );
     // The owner has nothing to look for.
-    ok(|e| klog_manager_refresh(owner, NO_LOG, e));
-    ok(|e| klog_manager_refresh(owner, t, e));
+    ok(|e| unsafe { klog_manager_refresh(owner, NO_LOG, e) });
+    ok(|e| unsafe { klog_manager_refresh(owner, t, e) });
 
     let u = log(owner, "u");
     append(u, 1);
-    ok(|e| klog_log_delete(t, 0, e));
+    ok(|e| unsafe { klog_log_delete(t, 0, e) });
     append(log(owner, "t"), 1);
-    ok(|e| klog_manager_refresh(followers[0], NO_LOG, e));
+    ok(|e| unsafe { klog_manager_refresh(followers[0], NO_LOG, e) });
     assert_eq!(end_offset(existing(followers[0], "u")), 1);
     assert_eq!(
         end_offset(existing(followers[0], "t")),
@@ -297,11 +311,11 @@ fn what_an_owner_does_is_seen_after_a_refresh_by_all_who_look() {
     );
     let mut end = 0;
     assert_eq!(
-        klog_log_end_offset(seen[0], &raw mut end),
+        unsafe { klog_log_end_offset(seen[0], &raw mut end) },
         KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION
     );
     close(followers[0]);
-    refused(KLOG_ERR_STALE_HANDLE, "closed", |e| {
+    refused(KLOG_ERR_STALE_HANDLE, "closed", |e| unsafe {
         klog_manager_refresh(followers[0], NO_LOG, e)
     });
     close(owner);
@@ -318,7 +332,7 @@ fn nothing_is_made_for_who_only_reads() {
     options.dir_count = 1;
     options.flags = KLOG_OPEN_READ_ONLY | KLOG_OPEN_CREATE_DIRS;
     let mut manager = klog_manager { id: 0 };
-    refused(KLOG_ERR_LOG_DIR_NOT_FOUND, "does not exist", |e| {
+    refused(KLOG_ERR_LOG_DIR_NOT_FOUND, "does not exist", |e| unsafe {
         klog_manager_open(&raw const options, &raw mut manager, e)
     });
     // Nor in a directory that is empty.
@@ -339,7 +353,7 @@ fn only_a_consumer_commits_beside_the_owner() {
         KLOG_OPEN_CONSUMER | KLOG_OPEN_NO_MMAP,
     ]
     .map(|flags| open_with(root.path(), flags, 1));
-    let commit = |m, offset, e| {
+    let commit = |m, offset, e| unsafe {
         klog_group_commit(
             existing(m, "t"),
             c"g".as_ptr(),
@@ -358,7 +372,9 @@ fn only_a_consumer_commits_beside_the_owner() {
     ok(|e| commit(second, 2, e));
     for m in [reader, second, owner] {
         let mut offset = 0;
-        ok(|e| klog_group_fetch(existing(m, "t"), c"g".as_ptr(), NTS, &raw mut offset, e));
+        ok(|e| unsafe {
+            klog_group_fetch(existing(m, "t"), c"g".as_ptr(), NTS, &raw mut offset, e)
+        });
         assert_eq!(offset, 2);
         close(m);
     }

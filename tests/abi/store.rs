@@ -38,7 +38,7 @@ fn with_worker(test: impl Fn(klog_store, klog_subscription)) {
         options.flags = KLOG_STORE_EVENTS;
         let mut stores = [klog_store { id: 0 }; 2];
         for store in &mut stores {
-            ok(|e| {
+            ok(|e| unsafe {
                 klog_store_open(
                     dir.as_ptr().cast(),
                     dir.len(),
@@ -50,12 +50,14 @@ fn with_worker(test: impl Fn(klog_store, klog_subscription)) {
             });
         }
         for (topic, kind) in [(JOBS, KLOG_TOPIC_QUEUE), (USERS, KLOG_TOPIC_TABLE)] {
-            ok(|e| klog_store_declare(stores[used], topic, NTS, kind, null(), null(), e));
+            ok(|e| unsafe {
+                klog_store_declare(stores[used], topic, NTS, kind, null(), null(), e)
+            });
         }
         let (mut options, mut worker) =
             (init!(klog_subscribe_options), klog_subscription { id: 0 });
         options.flags = KLOG_SUBSCRIBE_WORK;
-        ok(|e| {
+        ok(|e| unsafe {
             klog_store_subscribe(
                 stores[used],
                 JOBS,
@@ -71,13 +73,13 @@ fn with_worker(test: impl Fn(klog_store, klog_subscription)) {
         test(stores[used], worker);
         assert_eq!(klog_subscription_close(worker), KLOG_OK);
         for store in stores {
-            ok(|e| klog_store_close(store, e));
+            ok(|e| unsafe { klog_store_close(store, e) });
         }
     }
 }
 
 fn send(store: klog_store, topic: *const c_char, value: &[u8]) {
-    ok(|e| {
+    ok(|e| unsafe {
         klog_store_send(
             store,
             topic,
@@ -93,13 +95,15 @@ fn send(store: klog_store, topic: *const c_char, value: &[u8]) {
 
 fn receive(worker: klog_subscription) -> klog_delivery {
     let mut job = message();
-    ok(|e| klog_subscription_receive(worker, &within(60_000, 0), &raw mut job, 1, null_mut(), e));
+    ok(|e| unsafe {
+        klog_subscription_receive(worker, &within(60_000, 0), &raw mut job, 1, null_mut(), e)
+    });
     job.delivery
 }
 
 fn status(store: klog_store) -> String {
     let mut lines = [0; 1000];
-    ok(|e| klog_store_status(store, null(), lines.as_mut_ptr(), 1000, null_mut(), e));
+    ok(|e| unsafe { klog_store_status(store, null(), lines.as_mut_ptr(), 1000, null_mut(), e) });
     text(&lines)
 }
 
@@ -108,13 +112,13 @@ fn a_conflict_keeps_the_job_and_a_commit_finishes_it_once() {
     with_worker(|store, worker| {
         send(store, JOBS, b"v");
         let (job, mut txn, mut found) = (receive(worker), klog_txn { id: 0 }, message());
-        ok(|e| klog_txn_begin(store, &raw mut txn, e));
+        ok(|e| unsafe { klog_txn_begin(store, &raw mut txn, e) });
         for (len, outcome) in [
             (0, KLOG_ERR_KEY_MISMATCH),
             (5, KLOG_OK),
             (3, KLOG_ERR_NOT_HELD),
         ] {
-            ok(|e| {
+            ok(|e| unsafe {
                 klog_txn_get(
                     txn,
                     USERS,
@@ -133,9 +137,14 @@ fn a_conflict_keeps_the_job_and_a_commit_finishes_it_once() {
             if len == 0 {
                 send(store, USERS, b"other");
             }
-            ok(|e| klog_txn_send(txn, USERS, NTS, &record(KEY.to_bytes(), b"own"), 1, e));
-            ok(|e| klog_txn_ack(txn, &raw const job, e));
-            assert_eq!(klog_txn_commit(txn, 0, null(), null_mut()), outcome);
+            ok(|e| unsafe {
+                klog_txn_send(txn, USERS, NTS, &record(KEY.to_bytes(), b"own"), 1, e)
+            });
+            ok(|e| unsafe { klog_txn_ack(txn, &raw const job, e) });
+            assert_eq!(
+                unsafe { klog_txn_commit(txn, 0, null(), null_mut()) },
+                outcome
+            );
         }
         assert_eq!(klog_txn_close(txn), KLOG_OK);
     });
@@ -146,7 +155,7 @@ fn a_record_is_announced_and_outlasts_a_small_buffer() {
     with_worker(|store, worker| {
         let (mut job, mut buf) = (message().delivery, [0; 1000]);
         let (out, to) = (&raw mut job, buf.as_mut_ptr());
-        let take = |call, cap, e| {
+        let take = |call, cap, e| unsafe {
             klog_subscription_receive_packed(worker, &raw const call, out, 1, to.cast(), cap, e)
         };
         refused(KLOG_ERR_TIMED_OUT, "", |e| take(within(0, 0), 1000, e));
@@ -154,7 +163,7 @@ fn a_record_is_announced_and_outlasts_a_small_buffer() {
             take(within(-1, KLOG_CALL_NOTIFY), 1000, e)
         });
         send(store, JOBS, &[7; 500]);
-        ok(|e| klog_store_events(store, &within(60_000, 0), to, 1000, null_mut(), e));
+        ok(|e| unsafe { klog_store_events(store, &within(60_000, 0), to, 1000, null_mut(), e) });
         assert_eq!(text(&buf), "records\tjobs\n");
         let needed = refused(KLOG_ERR_BUFFER_TOO_SMALL, "but it has 100", |e| {
             take(within(0, 0), 100, e)
@@ -170,7 +179,7 @@ fn a_job_is_revoked_by_an_operator_and_not_by_its_own_answer() {
     with_worker(|store, worker| {
         let is_revoked = |job: &klog_delivery| {
             let mut revoked = 9;
-            ok(|e| klog_store_is_revoked(store, job, null(), &raw mut revoked, e));
+            ok(|e| unsafe { klog_store_is_revoked(store, job, null(), &raw mut revoked, e) });
             revoked
         };
         send(store, JOBS, b"v");
@@ -178,11 +187,13 @@ fn a_job_is_revoked_by_an_operator_and_not_by_its_own_answer() {
         assert_eq!(is_revoked(&job), 0);
         let mut filter = init!(klog_job_filter);
         (filter.group, filter.state) = (MAIL, KLOG_JOBS_RUNNING);
-        ok(|e| klog_store_retry_jobs(store, JOBS, NTS, &raw const filter, null(), null_mut(), e));
+        ok(|e| unsafe {
+            klog_store_retry_jobs(store, JOBS, NTS, &raw const filter, null(), null_mut(), e)
+        });
         assert_eq!(is_revoked(&job), 1);
         let (first, job) = (job, receive(worker));
         assert_eq!([is_revoked(&first), is_revoked(&job)], [1, 0]);
-        ok(|e| {
+        ok(|e| unsafe {
             klog_store_nack(
                 store,
                 &raw const job,
@@ -202,9 +213,11 @@ fn a_job_is_revoked_by_an_operator_and_not_by_its_own_answer() {
 fn a_flag_of_the_call_reverses_scans_and_reads_of_a_key() {
     with_worker(|store, _| {
         let history = c"events".as_ptr();
-        ok(|e| klog_store_declare(store, history, NTS, KLOG_TOPIC_HISTORY, null(), null(), e));
+        ok(|e| unsafe {
+            klog_store_declare(store, history, NTS, KLOG_TOPIC_HISTORY, null(), null(), e)
+        });
         for key in [b"k", b"z", b"k", b"k", b"a"] {
-            ok(|e| {
+            ok(|e| unsafe {
                 klog_store_send(
                     store,
                     history,
@@ -221,7 +234,7 @@ fn a_flag_of_the_call_reverses_scans_and_reads_of_a_key() {
         let offsets = |found: &[klog_message]| -> Vec<_> {
             found.iter().map(|one| one.record.offset).collect()
         };
-        ok(|e| {
+        ok(|e| unsafe {
             klog_store_scan(
                 store,
                 history,
@@ -237,7 +250,7 @@ fn a_flag_of_the_call_reverses_scans_and_reads_of_a_key() {
         assert_eq!(offsets(&out[..count]), [1, 3, 4]);
         for (before, expected) in [(i64::MAX, &[3, 2, 0][..]), (3, &[2, 0]), (0, &[])] {
             let (key, to) = (KEY.as_ptr().cast(), out.as_mut_ptr());
-            ok(|e| {
+            ok(|e| unsafe {
                 klog_store_read_key(
                     store,
                     history,
@@ -265,26 +278,26 @@ fn invalid_values_are_named_and_leave_the_job_held() {
         let invalid = |part, call: &dyn Fn(*mut klog_error) -> klog_status| {
             refused(KLOG_ERR_INVALID_ARGUMENT, part, call)
         };
-        let nack = |how, delay_ms, e| {
+        let nack = |how, delay_ms, e| unsafe {
             klog_store_nack(store, &raw const job, how, delay_ms, MAIL, NTS, null(), e)
         };
         let mut options = init!(klog_topic_options);
         options.max_bytes = -2;
-        invalid("max_bytes", &|e| {
+        invalid("max_bytes", &|e| unsafe {
             klog_store_declare(store, JOBS, NTS, 0, &raw const options, null(), e)
         });
-        invalid("kind", &|e| {
+        invalid("kind", &|e| unsafe {
             klog_store_declare(store, JOBS, NTS, 9, null(), null(), e)
         });
-        invalid("timeout", &|e| {
+        invalid("timeout", &|e| unsafe {
             klog_store_ack(store, &raw const job, &within(-2, 0), e)
         });
-        invalid("acknowledged", &|e| {
+        invalid("acknowledged", &|e| unsafe {
             klog_store_ack(store, &message().delivery, null(), e)
         });
         invalid("how", &|e| nack(9, 0, e));
         invalid("delay", &|e| nack(KLOG_NACK_POSTPONE, -2, e));
-        invalid("delay", &|e| {
+        invalid("delay", &|e| unsafe {
             klog_store_nack(
                 store,
                 &raw const job,
@@ -299,7 +312,9 @@ fn invalid_values_are_named_and_leave_the_job_held() {
         assert!(status(store).contains("group\tjobs\tmail\t1\t1\t0\t1\t0\t0\t"));
         ok(|e| nack(KLOG_NACK_REJECT, 0, e));
         let mut count = 0;
-        ok(|e| klog_store_requeue(store, JOBS, NTS, MAIL, NTS, null(), &raw mut count, e));
+        ok(|e| unsafe {
+            klog_store_requeue(store, JOBS, NTS, MAIL, NTS, null(), &raw mut count, e)
+        });
         assert_eq!((count, receive(worker).attempt), (1, 1));
     });
 }
@@ -312,7 +327,7 @@ fn a_schedule_is_listed_made_early_and_cancelled() {
         when.id = c"daily".as_ptr();
         when.expression = c"0 7 1 1 *".as_ptr();
         let job = record(KEY.to_bytes(), b"v");
-        let send_later = |when: &klog_when, replaced, e| {
+        let send_later = |when: &klog_when, replaced, e| unsafe {
             klog_store_send_later(store, JOBS, NTS, &raw const job, when, null(), replaced, e)
         };
         for expected in [0, 1] {
@@ -328,7 +343,7 @@ fn a_schedule_is_listed_made_early_and_cancelled() {
         let mut filter = init!(klog_job_filter);
         filter.id = when.id;
         let mut count = 0;
-        ok(|e| {
+        ok(|e| unsafe {
             klog_store_retry_jobs(
                 store,
                 JOBS,
@@ -341,7 +356,7 @@ fn a_schedule_is_listed_made_early_and_cancelled() {
         });
         assert_eq!((count, receive(worker).attempt), (1, 1));
         let mut lines = [0; 200];
-        ok(|e| {
+        ok(|e| unsafe {
             klog_store_list_jobs(
                 store,
                 JOBS,
@@ -363,7 +378,7 @@ fn a_schedule_is_listed_made_early_and_cancelled() {
         );
         assert!(line.ends_with("\t-1\t\t0 7 1 1 * UTC\n"), "{line}");
         let mut cancelled = 0;
-        ok(|e| {
+        ok(|e| unsafe {
             klog_store_cancel_send(
                 store,
                 JOBS,

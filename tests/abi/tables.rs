@@ -18,7 +18,7 @@ fn a_record_fits_the_reported_size_at_any_alignment() {
         b"key".as_ptr().cast(),
         klog_table { id: 0 },
     );
-    ok(|e| {
+    ok(|e| unsafe {
         klog_table_open(
             owner,
             c"t".as_ptr(),
@@ -40,7 +40,7 @@ fn a_record_fits_the_reported_size_at_any_alignment() {
         header_count: 1,
         ..record(b"key", b"value")
     };
-    let append = |expected, e| {
+    let append = |expected, e| unsafe {
         klog_table_append_if(
             table,
             log,
@@ -63,10 +63,10 @@ fn a_record_fits_the_reported_size_at_any_alignment() {
     );
     ok(|e| append(KLOG_KEY_ABSENT, e));
     let (mut got, mut result) = (sent, init!(klog_table_result));
-    refused(KLOG_ERR_END, "the key is absent", |e| {
+    refused(KLOG_ERR_END, "the key is absent", |e| unsafe {
         klog_table_get(table, key, 2, null_mut(), 0, &raw mut got, null_mut(), e)
     });
-    refused(KLOG_ERR_BUFFER_TOO_SMALL, "needs a buffer of", |e| {
+    refused(KLOG_ERR_BUFFER_TOO_SMALL, "needs a buffer of", |e| unsafe {
         klog_table_get(
             table,
             key,
@@ -82,7 +82,7 @@ fn a_record_fits_the_reported_size_at_any_alignment() {
     for shift in 0..8 {
         let mut buffer = vec![7_u8; shift + needed + 1];
         let buf = buffer[shift..].as_mut_ptr().cast();
-        ok(|e| klog_table_get(table, key, 3, buf, needed, &raw mut got, null_mut(), e));
+        ok(|e| unsafe { klog_table_get(table, key, 3, buf, needed, &raw mut got, null_mut(), e) });
         let part = |at: *const c_void, len: u64| {
             &buffer[at.addr() - buffer.as_ptr().addr()..][..len as usize]
         };
@@ -113,18 +113,22 @@ fn an_append_through_a_table_refuses_to_be_nonblocking() {
         b"key".as_ptr().cast(),
     );
     let sent = record(b"key", b"value");
-    refused(KLOG_ERR_INVALID_ARGUMENT, "KLOG_APPEND_NONBLOCK", |e| {
-        klog_table_append_if(
-            table,
-            log,
-            key,
-            3,
-            KLOG_KEY_ABSENT,
-            &raw const sent,
-            1,
-            &raw const options,
-            null_mut(),
-            e,
-        )
-    });
+    refused(
+        KLOG_ERR_INVALID_ARGUMENT,
+        "KLOG_APPEND_NONBLOCK",
+        |e| unsafe {
+            klog_table_append_if(
+                table,
+                log,
+                key,
+                3,
+                KLOG_KEY_ABSENT,
+                &raw const sent,
+                1,
+                &raw const options,
+                null_mut(),
+                e,
+            )
+        },
+    );
 }

@@ -28,7 +28,8 @@ fn described() -> Vec<(&'static str, u32, &'static str)> {
     let mut all = Vec::new();
     for index in 0.. {
         let mut metric = init!(klog_metric);
-        let (status, message, _) = call(|e| klog_metric_describe(index, &raw mut metric, e));
+        let (status, message, _) =
+            call(|e| unsafe { klog_metric_describe(index, &raw mut metric, e) });
         if status == KLOG_ERR_END {
             assert_eq!(message, format!("there is no metric number {index}"));
             return all;
@@ -47,13 +48,13 @@ fn described() -> Vec<(&'static str, u32, &'static str)> {
 fn values(owner: klog_manager, only: klog_log) -> Vec<u64> {
     let mut values = vec![0; 100];
     let mut count = 0;
-    ok(|e| klog_metrics_read(owner, only, values.as_mut_ptr(), 100, &raw mut count, e));
+    ok(|e| unsafe { klog_metrics_read(owner, only, values.as_mut_ptr(), 100, &raw mut count, e) });
     values.truncate(count);
     values
 }
 
 fn append(t: klog_log) {
-    ok(|e| klog_append_one(t, null(), 0, b"v".as_ptr().cast(), 1, 1, null_mut(), e));
+    ok(|e| unsafe { klog_append_one(t, null(), 0, b"v".as_ptr().cast(), 1, 1, null_mut(), e) });
 }
 
 #[test]
@@ -85,11 +86,11 @@ fn metrics_are_described_read_and_written_in_one_order() {
     assert_eq!(of(t, "MessagesInPerSec"), 2);
     assert_eq!(of(u, "name=LogEndOffset"), 1);
     let mut needed = 0;
-    refused(KLOG_ERR_BUFFER_TOO_SMALL, "", |e| {
+    refused(KLOG_ERR_BUFFER_TOO_SMALL, "", |e| unsafe {
         klog_metrics_text(owner, 0, null_mut(), 0, &raw mut needed, e)
     });
     let mut text = vec![0u8; needed];
-    ok(|e| klog_metrics_text(owner, 0, text.as_mut_ptr().cast(), needed, null_mut(), e));
+    ok(|e| unsafe { klog_metrics_text(owner, 0, text.as_mut_ptr().cast(), needed, null_mut(), e) });
     let text = CStr::from_bytes_with_nul(&text).unwrap().to_str().unwrap();
     assert!(text.ends_with("# EOF\n"));
     assert!(
@@ -97,30 +98,32 @@ fn metrics_are_described_read_and_written_in_one_order() {
     );
     // Misuse.
     let n = KLOG_ERR_NULL_ARGUMENT;
-    refused(n, "out", |e| klog_metric_describe(0, null_mut(), e));
-    refused(n, "buf", |e| {
+    refused(n, "out", |e| unsafe {
+        klog_metric_describe(0, null_mut(), e)
+    });
+    refused(n, "buf", |e| unsafe {
         klog_metrics_read(owner, ALL, null_mut(), 100, null_mut(), e)
     });
-    refused(n, "buf", |e| {
+    refused(n, "buf", |e| unsafe {
         klog_metrics_text(owner, 0, null_mut(), needed, null_mut(), e)
     });
     let mut few = [0u64; 3];
     let mut count = 0;
-    refused(KLOG_ERR_BUFFER_TOO_SMALL, "", |e| {
+    refused(KLOG_ERR_BUFFER_TOO_SMALL, "", |e| unsafe {
         klog_metrics_read(owner, ALL, few.as_mut_ptr(), 3, &raw mut count, e)
     });
     assert_eq!((count, few), (table.len(), [0; 3]));
-    refused(KLOG_ERR_INVALID_ARGUMENT, "format", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "format", |e| unsafe {
         klog_metrics_text(owner, 1, null_mut(), 0, null_mut(), e)
     });
     for size in [0, 7, 24, 33, 70_000] {
         let mut metric = init!(klog_metric);
         metric.struct_size = size;
-        refused(KLOG_ERR_STRUCT_SIZE, "klog_metric", |e| {
+        refused(KLOG_ERR_STRUCT_SIZE, "klog_metric", |e| unsafe {
             klog_metric_describe(0, &raw mut metric, e)
         });
     }
-    let read = |m, only, e| klog_metrics_read(m, only, null_mut(), 0, null_mut(), e);
+    let read = |m, only, e| unsafe { klog_metrics_read(m, only, null_mut(), 0, null_mut(), e) };
     refused(KLOG_ERR_NULL_HANDLE, "", |e| {
         read(klog_manager { id: 0 }, ALL, e)
     });
@@ -133,14 +136,14 @@ fn metrics_are_described_read_and_written_in_one_order() {
         read(another, t, e)
     });
     close(another);
-    ok(|e| klog_log_delete(u, 0, e));
+    ok(|e| unsafe { klog_log_delete(u, 0, e) });
     refused(KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, "u-0", |e| {
         read(owner, u, e)
     });
     close(owner);
     refused(KLOG_ERR_STALE_HANDLE, "closed", |e| read(owner, ALL, e));
     refused(KLOG_ERR_STALE_HANDLE, "closed", |e| read(owner, t, e));
-    refused(KLOG_ERR_STALE_HANDLE, "closed", |e| {
+    refused(KLOG_ERR_STALE_HANDLE, "closed", |e| unsafe {
         klog_metrics_text(owner, 0, null_mut(), 0, null_mut(), e)
     });
 }
@@ -149,7 +152,7 @@ fn metrics_are_described_read_and_written_in_one_order() {
 fn open_events(owner: klog_manager, mask: u64, capacity: usize) -> (klog_events, i32) {
     let mut events = klog_events { id: 0 };
     let mut fd = -7;
-    ok(|e| klog_events_open(owner, mask, capacity, &raw mut events, &raw mut fd, e));
+    ok(|e| unsafe { klog_events_open(owner, mask, capacity, &raw mut events, &raw mut fd, e) });
     (events, fd)
 }
 
@@ -157,7 +160,7 @@ fn open_events(owner: klog_manager, mask: u64, capacity: usize) -> (klog_events,
 fn poll(events: klog_events, timeout_ms: i64) -> Result<Vec<Vec<String>>, klog_status> {
     let mut buf = [0u8; 4096];
     let mut count = 0;
-    let (status, _, _) = call(|e| {
+    let (status, _, _) = call(|e| unsafe {
         klog_events_poll(
             events,
             buf.as_mut_ptr().cast(),
@@ -201,7 +204,7 @@ fn events_come_as_lines_and_the_descriptor_tells_when() {
     assert_eq!(poll(events, 1), Err(KLOG_ERR_TIMED_OUT));
     let t = log(owner, "t");
     append(t);
-    ok(|e| klog_roll(t, null_mut(), e));
+    ok(|e| unsafe { klog_roll(t, null_mut(), e) });
     assert!(is_readable(fd));
     let lines = poll(events, -1).unwrap();
     assert!(!is_readable(fd));
@@ -223,12 +226,12 @@ fn events_come_as_lines_and_the_descriptor_tells_when() {
     assert_eq!(lines.len(), 2);
     // A buffer for the first of two; what does not fit stays.
     append(t);
-    ok(|e| klog_roll(t, null_mut(), e));
+    ok(|e| unsafe { klog_roll(t, null_mut(), e) });
     append(t);
-    ok(|e| klog_roll(t, null_mut(), e));
+    ok(|e| unsafe { klog_roll(t, null_mut(), e) });
     let mut buf = [7u8; 300];
     let mut count = 9;
-    let give = |buf: &mut [u8], count: *mut usize, e| {
+    let give = |buf: &mut [u8], count: *mut usize, e| unsafe {
         klog_events_poll(
             events,
             buf.as_mut_ptr().cast(),
@@ -269,7 +272,7 @@ fn a_full_stream_tells_how_much_it_lost() {
     let (events, _) = open_events(owner, KLOG_EVENT_ROLLED, 2);
     for _ in 0..5 {
         append(t);
-        ok(|e| klog_roll(t, null_mut(), e));
+        ok(|e| unsafe { klog_roll(t, null_mut(), e) });
     }
     let lines = poll(events, 0).unwrap();
     let told: Vec<_> = lines.iter().map(|l| (&*l[0], &*l[5], &*l[6])).collect();
@@ -292,23 +295,23 @@ fn streams_are_checked_and_end_with_their_manager() {
     let owner = manager(root.path());
     let mut events = klog_events { id: 9 };
     let n = KLOG_ERR_NULL_ARGUMENT;
-    refused(n, "out", |e| {
+    refused(n, "out", |e| unsafe {
         klog_events_open(owner, 0, 0, null_mut(), null_mut(), e)
     });
-    refused(KLOG_ERR_INVALID_ARGUMENT, "0x8000", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "0x8000", |e| unsafe {
         klog_events_open(owner, 0x8000, 0, &raw mut events, null_mut(), e)
     });
     assert_eq!(events.id, 0);
     // The open itself is told, also without a descriptor.
-    ok(|e| klog_events_open(owner, 0, 0, &raw mut events, null_mut(), e));
+    ok(|e| unsafe { klog_events_open(owner, 0, 0, &raw mut events, null_mut(), e) });
     let lines = poll(events, 0).unwrap();
     assert_eq!((&*lines[0][0], lines.len()), ("ignored", 1));
     assert!(lines[0][8].contains("lost+found"));
-    refused(n, "buf", |e| {
+    refused(n, "buf", |e| unsafe {
         klog_events_poll(events, null_mut(), 0, null_mut(), 0, NEVER, e)
     });
     let mut buf = [0u8; 100];
-    let mut polled = |timeout_ms, cancel, e| {
+    let mut polled = |timeout_ms, cancel, e| unsafe {
         klog_events_poll(
             events,
             buf.as_mut_ptr().cast(),
@@ -337,7 +340,7 @@ fn streams_are_checked_and_end_with_their_manager() {
     assert!(is_readable(fd), "for ever: there is an answer");
     assert_eq!(poll(other, -1), Err(KLOG_ERR_CLOSED));
     assert!(is_readable(fd));
-    refused(KLOG_ERR_STALE_HANDLE, "closed", |e| {
+    refused(KLOG_ERR_STALE_HANDLE, "closed", |e| unsafe {
         klog_events_open(owner, 0, 0, &raw mut events, null_mut(), e)
     });
     assert_eq!(klog_events_close(other), KLOG_OK);
@@ -360,7 +363,7 @@ fn streams_are_checked_and_end_with_their_manager() {
 fn progress(dir: &CStr) -> Result<(klog_open_progress, String), klog_status> {
     let mut out = init!(klog_open_progress);
     let mut buf = [0u8; 4096];
-    let (status, _, _) = call(|e| {
+    let (status, _, _) = call(|e| unsafe {
         klog_manager_open_progress(
             dir.as_ptr(),
             NTS,
@@ -392,7 +395,10 @@ fn another_thread_sees_how_far_an_opening_is() {
     let held = root.path().join("u-0/partition.metadata");
     let held = held.to_str().unwrap();
     let (open, path) = (c"open", CString::new(held).unwrap());
-    assert_eq!(klog_testing_hold(open.as_ptr(), path.as_ptr()), KLOG_OK);
+    assert_eq!(
+        unsafe { klog_testing_hold(open.as_ptr(), path.as_ptr()) },
+        KLOG_OK
+    );
     let (owner, (seen, lines)) = std::thread::scope(|scope| {
         let opening = scope.spawn(|| manager(root.path()));
         let seen = loop {
@@ -414,10 +420,10 @@ fn another_thread_sees_how_far_an_opening_is() {
     assert_eq!(progress(&dir).unwrap_err(), KLOG_ERR_END, "it is done");
     let mut out = init!(klog_open_progress);
     let n = KLOG_ERR_NULL_ARGUMENT;
-    refused(n, "dir", |e| {
+    refused(n, "dir", |e| unsafe {
         klog_manager_open_progress(null(), NTS, &raw mut out, null_mut(), 0, null_mut(), e)
     });
-    refused(n, "out", |e| {
+    refused(n, "out", |e| unsafe {
         klog_manager_open_progress(dir.as_ptr(), NTS, null_mut(), null_mut(), 0, null_mut(), e)
     });
     close(owner);

@@ -21,12 +21,13 @@ fn keys(log: klog_log, isolation: u32) -> Vec<(i64, String)> {
     let mut options = init!(klog_read_options);
     options.isolation = isolation;
     let mut cursor = klog_cursor { id: 0 };
-    ok(|e| klog_cursor_open(log, 0, &raw const options, &raw mut cursor, e));
+    ok(|e| unsafe { klog_cursor_open(log, 0, &raw const options, &raw mut cursor, e) });
     let mut found = Vec::new();
     let mut places = [record(b"", b""); 16];
     let mut read = init!(klog_read_result);
     loop {
-        let status = klog_cursor_next(cursor, places.as_mut_ptr(), 16, &raw mut read, null_mut());
+        let status =
+            unsafe { klog_cursor_next(cursor, places.as_mut_ptr(), 16, &raw mut read, null_mut()) };
         if status == KLOG_ERR_END {
             break;
         }
@@ -57,14 +58,16 @@ fn append_as(
     options.base_sequence = sequence;
     let one = record(key.as_bytes(), b"v");
     let mut result = init!(klog_append_result);
-    let status = klog_append(
-        log,
-        &raw const one,
-        1,
-        &raw const options,
-        &raw mut result,
-        err,
-    );
+    let status = unsafe {
+        klog_append(
+            log,
+            &raw const one,
+            1,
+            &raw const options,
+            &raw mut result,
+            err,
+        )
+    };
     (status, result)
 }
 
@@ -100,18 +103,18 @@ fn idempotent_and_transactional_appends() {
         append_as(t, "x", 0, 2, e).0
     });
     assert_eq!(keys(t, KLOG_ISOLATION_TXN_COMMITTED), [(0, "a".to_owned())]);
-    ok(|e| klog_append_marker(t, 7, 1, 0, 3, null_mut(), e));
+    ok(|e| unsafe { klog_append_marker(t, 7, 1, 0, 3, null_mut(), e) });
     refused(
         KLOG_ERR_TRANSACTION_COORDINATOR_FENCED,
         "coordinator epoch 2",
-        |e| klog_append_marker(t, 7, 1, 1, 2, null_mut(), e),
+        |e| unsafe { klog_append_marker(t, 7, 1, 1, 2, null_mut(), e) },
     );
-    refused(KLOG_ERR_INVALID_PRODUCER_EPOCH, "epoch 0", |e| {
+    refused(KLOG_ERR_INVALID_PRODUCER_EPOCH, "epoch 0", |e| unsafe {
         klog_append_marker(t, 7, 0, 1, 3, null_mut(), e)
     });
     for (producer, epoch, commit) in [(-1, 0, 0), (1, -1, 0), (1, 0, 2), (1, 40_000, 0)] {
         let (status, message, _) =
-            call(|e| klog_append_marker(t, producer, epoch, commit, 0, null_mut(), e));
+            call(|e| unsafe { klog_append_marker(t, producer, epoch, commit, 0, null_mut(), e) });
         assert_eq!(status, KLOG_ERR_INVALID_ARGUMENT, "{message}");
     }
     assert_eq!(
@@ -119,7 +122,7 @@ fn idempotent_and_transactional_appends() {
         KLOG_OK
     );
     let mut marker = init!(klog_append_result);
-    ok(|e| klog_append_marker(t, 7, 1, 1, 3, &raw mut marker, e));
+    ok(|e| unsafe { klog_append_marker(t, 7, 1, 1, 3, &raw mut marker, e) });
     assert_eq!((marker.first_offset, marker.records), (4, 1));
     let committed = [(0, "a".to_owned()), (3, "c".to_owned())];
     assert_eq!(keys(t, KLOG_ISOLATION_TXN_COMMITTED), committed);
@@ -128,9 +131,9 @@ fn idempotent_and_transactional_appends() {
     // SAFETY: integers, for which zero is a value.
     let mut aborted: [klog_aborted_txn; 2] = unsafe { std::mem::zeroed() };
     let (status, ..) =
-        call(|e| klog_aborted_txns(t, 0, 5, aborted.as_mut_ptr(), 0, &raw mut count, e));
+        call(|e| unsafe { klog_aborted_txns(t, 0, 5, aborted.as_mut_ptr(), 0, &raw mut count, e) });
     assert_eq!((status, count), (KLOG_ERR_BUFFER_TOO_SMALL, 1));
-    ok(|e| klog_aborted_txns(t, 0, 5, aborted.as_mut_ptr(), 2, &raw mut count, e));
+    ok(|e| unsafe { klog_aborted_txns(t, 0, 5, aborted.as_mut_ptr(), 2, &raw mut count, e) });
     let txn = aborted[0];
     assert_eq!(
         (
@@ -141,7 +144,8 @@ fn idempotent_and_transactional_appends() {
         ),
         (7, 1, 2, 3)
     );
-    let lines = text_of(|buf, cap, needed| klog_producers(t, buf, cap, needed, null_mut()));
+    let lines =
+        text_of(|buf, cap, needed| unsafe { klog_producers(t, buf, cap, needed, null_mut()) });
     assert!(
         lines.starts_with("producer 7 epoch=1 last_seq=2 last_offset=3 offset_delta=0 "),
         "{lines}"
@@ -161,14 +165,14 @@ fn what_is_wrong_with_single_records_is_told() {
     let root = tempfile::tempdir().unwrap();
     let owner = manager(root.path());
     let mut config = klog_config { id: 0 };
-    ok(|e| klog_config_create(1, &raw mut config, e));
+    ok(|e| unsafe { klog_config_create(1, &raw mut config, e) });
     let (key, value) = (c"cleanup.policy", c"compact");
-    ok(|e| klog_config_set(config, key.as_ptr(), NTS, value.as_ptr(), NTS, e));
+    ok(|e| unsafe { klog_config_set(config, key.as_ptr(), NTS, value.as_ptr(), NTS, e) });
     let mut options = init!(klog_log_options);
     options.flags = KLOG_LOG_CREATE;
     options.config = config;
     let mut t = klog_log { id: 0 };
-    ok(|e| {
+    ok(|e| unsafe {
         klog_log_open(
             owner,
             c"compacted".as_ptr(),
@@ -195,7 +199,7 @@ fn what_is_wrong_with_single_records_is_told() {
     options.record_errors = found.as_mut_ptr();
     options.record_errors_cap = 3;
     let mut result = init!(klog_append_result);
-    let err = refused(KLOG_ERR_INVALID_RECORD, "record", |e| {
+    let err = refused(KLOG_ERR_INVALID_RECORD, "record", |e| unsafe {
         klog_append(
             t,
             records.as_ptr(),
@@ -236,7 +240,7 @@ fn eight_threads_append_on_condition_of_the_log_end() {
                             options.flags = KLOG_APPEND_IF_LOG_END;
                             options.expected_log_end = end;
                             let mut result = init!(klog_append_result);
-                            let (status, message, err) = call(|e| {
+                            let (status, message, err) = call(|e| unsafe {
                                 klog_append(
                                     t,
                                     &raw const one,
@@ -285,13 +289,15 @@ fn cuts_epochs_and_watermarks() {
     let root = tempfile::tempdir().unwrap();
     let owner = manager(root.path());
     let t = log(owner, "t");
-    refused(KLOG_ERR_INVALID_ARGUMENT, "follows the log end", |e| {
-        klog_high_watermark_set(t, 0, null_mut(), e)
-    });
+    refused(
+        KLOG_ERR_INVALID_ARGUMENT,
+        "follows the log end",
+        |e| unsafe { klog_high_watermark_set(t, 0, null_mut(), e) },
+    );
     let mut options = init!(klog_log_options);
     options.flags = KLOG_LOG_CREATE | KLOG_LOG_MANUAL_HW;
     let mut t = klog_log { id: 0 };
-    ok(|e| {
+    ok(|e| unsafe {
         klog_log_open(
             owner,
             c"m".as_ptr(),
@@ -303,13 +309,13 @@ fn cuts_epochs_and_watermarks() {
         )
     });
     for _ in 0..10 {
-        ok(|e| klog_append_one(t, null(), 0, null(), 0, 1, null_mut(), e));
+        ok(|e| unsafe { klog_append_one(t, null(), 0, null(), 0, 1, null_mut(), e) });
     }
     let mut out = -1;
-    ok(|e| klog_high_watermark_set(t, 6, &raw mut out, e));
+    ok(|e| unsafe { klog_high_watermark_set(t, 6, &raw mut out, e) });
     assert_eq!(out, 6);
     let mut info = init!(klog_log_info);
-    ok(|e| klog_log_get_info(t, &raw mut info, e));
+    ok(|e| unsafe { klog_log_get_info(t, &raw mut info, e) });
     assert_eq!(
         (
             info.high_watermark,
@@ -318,38 +324,39 @@ fn cuts_epochs_and_watermarks() {
         ),
         (6, 6, 10)
     );
-    refused(KLOG_ERR_OFFSET_OUT_OF_RANGE, "high watermark", |e| {
+    refused(KLOG_ERR_OFFSET_OUT_OF_RANGE, "high watermark", |e| unsafe {
         klog_delete_records(t, 7, null_mut(), e)
     });
-    ok(|e| klog_delete_records(t, 3, &raw mut out, e));
+    ok(|e| unsafe { klog_delete_records(t, 3, &raw mut out, e) });
     assert_eq!(out, 3);
-    ok(|e| klog_epoch_assign(t, 4, 10, e));
+    ok(|e| unsafe { klog_epoch_assign(t, 4, 10, e) });
     let mut epoch = init!(klog_epoch_offset);
-    ok(|e| klog_offset_for_epoch(t, 4, &raw mut epoch, e));
+    ok(|e| unsafe { klog_offset_for_epoch(t, 4, &raw mut epoch, e) });
     assert_eq!((epoch.leader_epoch, epoch.end_offset), (4, 10));
-    ok(|e| klog_offset_for_epoch(t, 9, &raw mut epoch, e));
+    ok(|e| unsafe { klog_offset_for_epoch(t, 9, &raw mut epoch, e) });
     assert_eq!((epoch.leader_epoch, epoch.end_offset), (-1, -1));
     let mut was_cut = 7;
-    ok(|e| klog_truncate_to(t, 10, &raw mut was_cut, e));
+    ok(|e| unsafe { klog_truncate_to(t, 10, &raw mut was_cut, e) });
     assert_eq!(was_cut, 0);
     let mut cursor = klog_cursor { id: 0 };
-    ok(|e| klog_cursor_open(t, 10, null(), &raw mut cursor, e));
-    ok(|e| klog_truncate_to(t, 8, &raw mut was_cut, e));
+    ok(|e| unsafe { klog_cursor_open(t, 10, null(), &raw mut cursor, e) });
+    ok(|e| unsafe { klog_truncate_to(t, 8, &raw mut was_cut, e) });
     assert_eq!((was_cut, end_offset(t)), (1, 8));
     let (mut read, mut error) = (init!(klog_read_result), init!(klog_error));
     for status in [KLOG_ERR_OFFSET_OUT_OF_RANGE, KLOG_ERR_END] {
-        let next = klog_cursor_next(cursor, null_mut(), 0, &raw mut read, &raw mut error);
+        let next =
+            unsafe { klog_cursor_next(cursor, null_mut(), 0, &raw mut read, &raw mut error) };
         assert_eq!((next, read.next_offset), (status, 8));
         let is_flagged = error.flags & KLOG_ERRF_LOG_TRUNCATED != 0;
         assert_eq!(is_flagged, status != KLOG_ERR_END);
     }
     assert_eq!(klog_cursor_close(cursor), KLOG_OK);
-    refused(KLOG_ERR_INVALID_ARGUMENT, "-1", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "-1", |e| unsafe {
         klog_truncate_to(t, -1, null_mut(), e)
     });
-    ok(|e| klog_truncate_fully(t, 100, -1, e));
+    ok(|e| unsafe { klog_truncate_fully(t, 100, -1, e) });
     assert_eq!(end_offset(t), 100);
-    ok(|e| klog_append_one(t, null(), 0, null(), 0, 1, null_mut(), e));
+    ok(|e| unsafe { klog_append_one(t, null(), 0, null(), 0, 1, null_mut(), e) });
     close(owner);
     // Opened from the checkpoint, the high watermark is where it was left.
     let mut open = init!(klog_manager_options);
@@ -359,12 +366,12 @@ fn cuts_epochs_and_watermarks() {
     open.dir_count = 1;
     open.flags = KLOG_OPEN_HW_FROM_CHECKPOINT;
     let mut owner = klog_manager { id: 0 };
-    ok(|e| klog_manager_open(&raw const open, &raw mut owner, e));
+    ok(|e| unsafe { klog_manager_open(&raw const open, &raw mut owner, e) });
     let mut t = klog_log { id: 0 };
-    ok(|e| klog_log_open(owner, c"m".as_ptr(), NTS, 0, null(), &raw mut t, e));
-    ok(|e| klog_log_get_info(t, &raw mut info, e));
+    ok(|e| unsafe { klog_log_open(owner, c"m".as_ptr(), NTS, 0, null(), &raw mut t, e) });
+    ok(|e| unsafe { klog_log_get_info(t, &raw mut info, e) });
     assert_eq!((info.high_watermark, info.log_end_offset), (100, 101));
     close(owner);
-    let (status, message, _) = call(|e| klog_truncate_to(t, 0, null_mut(), e));
+    let (status, message, _) = call(|e| unsafe { klog_truncate_to(t, 0, null_mut(), e) });
     assert_ne!(status, KLOG_OK, "{message}");
 }

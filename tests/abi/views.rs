@@ -16,14 +16,16 @@ use crate::calls::*;
 
 fn fill(t: klog_log, count: i64) {
     for n in 0..count {
-        ok(|e| klog_append_one(t, null(), 0, b"value".as_ptr().cast(), 5, n, null_mut(), e));
+        ok(|e| unsafe {
+            klog_append_one(t, null(), 0, b"value".as_ptr().cast(), 5, n, null_mut(), e)
+        });
     }
 }
 
 fn view(t: klog_log, from: i64) -> (klog_view, klog_view_info) {
     let mut view = klog_view { id: 0 };
     let mut info = init!(klog_view_info);
-    ok(|e| klog_view_open(t, from, null(), &raw mut view, &raw mut info, e));
+    ok(|e| unsafe { klog_view_open(t, from, null(), &raw mut view, &raw mut info, e) });
     (view, info)
 }
 
@@ -35,7 +37,7 @@ fn lent(info: &klog_view_info) -> &'static [u8] {
 
 fn manager_info(manager: klog_manager) -> klog_manager_info {
     let mut info = init!(klog_manager_info);
-    ok(|e| klog_manager_get_info(manager, &raw mut info, e));
+    ok(|e| unsafe { klog_manager_get_info(manager, &raw mut info, e) });
     info
 }
 
@@ -47,7 +49,7 @@ fn a_view_is_counted_and_outlives_log_and_manager() {
     fill(t, 5);
     let mut read = init!(klog_read_result);
     let mut buf = vec![0u8; 4096];
-    ok(|e| {
+    ok(|e| unsafe {
         klog_read(
             t,
             2,
@@ -72,7 +74,7 @@ fn a_view_is_counted_and_outlives_log_and_manager() {
     assert!(info.fd >= 0);
     assert_eq!(manager_info(owner).pinned_bytes, info.len);
     let mut truncated = 0;
-    ok(|e| klog_truncate_to(t, 3, &raw mut truncated, e));
+    ok(|e| unsafe { klog_truncate_to(t, 3, &raw mut truncated, e) });
     assert_eq!(truncated, 1);
     assert_eq!(klog_log_close(t), KLOG_OK);
     close(owner);
@@ -113,11 +115,11 @@ fn nothing_to_read_is_a_view_without_bytes() {
     options.flags = KLOG_READ_NO_MIN_ONE;
     let mut handle = klog_view { id: 0 };
     let mut info = init!(klog_view_info);
-    ok(|e| klog_view_open(t, 0, &raw const options, &raw mut handle, &raw mut info, e));
+    ok(|e| unsafe { klog_view_open(t, 0, &raw const options, &raw mut handle, &raw mut info, e) });
     assert_eq!((info.len, info.flags), (0, KLOG_READF_FIRST_INCOMPLETE));
     assert_eq!(klog_view_close(handle), KLOG_OK);
     options.flags |= KLOG_READ_SLICE;
-    ok(|e| klog_view_open(t, 0, &raw const options, &raw mut handle, &raw mut info, e));
+    ok(|e| unsafe { klog_view_open(t, 0, &raw const options, &raw mut handle, &raw mut info, e) });
     assert_eq!((info.len, info.next_offset), (10, 0));
     assert_eq!(klog_view_close(handle), KLOG_OK);
     close(owner);
@@ -133,7 +135,7 @@ fn without_mappings_a_view_is_a_copy_with_a_region() {
     options.dir_count = 1;
     options.flags = KLOG_OPEN_NO_MMAP;
     let mut owner = klog_manager { id: 0 };
-    ok(|e| klog_manager_open(&raw const options, &raw mut owner, e));
+    ok(|e| unsafe { klog_manager_open(&raw const options, &raw mut owner, e) });
     let t = log(owner, "t");
     fill(t, 3);
     let (handle, info) = view(t, 0);
@@ -143,7 +145,7 @@ fn without_mappings_a_view_is_a_copy_with_a_region() {
     assert_eq!(lent(&info), before);
     assert!(info.fd >= 0);
     assert_eq!(klog_view_close(handle), KLOG_OK);
-    ok(|e| klog_manager_close(owner, KLOG_CLOSE_ABANDON, -1, e));
+    ok(|e| unsafe { klog_manager_close(owner, KLOG_CLOSE_ABANDON, -1, e) });
 }
 
 #[test]
@@ -155,41 +157,41 @@ fn a_view_that_is_refused_opens_nothing() {
     let mut handle = klog_view { id: 7 };
     let mut info = init!(klog_view_info);
     let (h, i) = (&raw mut handle, &raw mut info);
-    refused(KLOG_ERR_NULL_ARGUMENT, "out", |e| {
+    refused(KLOG_ERR_NULL_ARGUMENT, "out", |e| unsafe {
         klog_view_open(t, 0, null(), null_mut(), i, e)
     });
-    refused(KLOG_ERR_NULL_ARGUMENT, "info", |e| {
+    refused(KLOG_ERR_NULL_ARGUMENT, "info", |e| unsafe {
         klog_view_open(t, 0, null(), h, null_mut(), e)
     });
     assert_eq!(handle.id, 0, "null on failure");
     let mut small = init!(klog_view_info);
     small.struct_size = 80;
-    refused(KLOG_ERR_STRUCT_SIZE, "klog_view_info", |e| {
+    refused(KLOG_ERR_STRUCT_SIZE, "klog_view_info", |e| unsafe {
         klog_view_open(t, 0, null(), h, &raw mut small, e)
     });
     let mut options = init!(klog_read_options);
     options.flags = KLOG_READ_CONTROL;
-    refused(KLOG_ERR_INVALID_ARGUMENT, "flags", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "flags", |e| unsafe {
         klog_view_open(t, 0, &raw const options, h, i, e)
     });
     for outside in [-1, 2] {
         handle.id = 7;
-        refused(KLOG_ERR_OFFSET_OUT_OF_RANGE, "outside", |e| {
+        refused(KLOG_ERR_OFFSET_OUT_OF_RANGE, "outside", |e| unsafe {
             klog_view_open(t, outside, null(), h, i, e)
         });
         assert_eq!(handle.id, 0, "null on failure");
     }
-    refused(KLOG_ERR_NULL_HANDLE, "null", |e| {
+    refused(KLOG_ERR_NULL_HANDLE, "null", |e| unsafe {
         klog_view_open(klog_log { id: 0 }, 0, null(), h, i, e)
     });
-    refused(KLOG_ERR_WRONG_KIND, "not of kind Log", |e| {
+    refused(KLOG_ERR_WRONG_KIND, "not of kind Log", |e| unsafe {
         klog_view_open(klog_log { id: owner.id }, 0, null(), h, i, e)
     });
     assert_eq!(klog_view_close(klog_view { id: t.id }), KLOG_ERR_WRONG_KIND);
     assert_eq!(klog_view_close(klog_view { id: 0 }), KLOG_ERR_NULL_HANDLE);
     assert_eq!(manager_info(owner).pinned_bytes, 0);
     close(owner);
-    refused(KLOG_ERR_CLOSED, "closed", |e| {
+    refused(KLOG_ERR_CLOSED, "closed", |e| unsafe {
         klog_view_open(t, 0, null(), h, i, e)
     });
 }
@@ -203,7 +205,7 @@ fn a_view_decodes_where_it_lies() {
     let (handle, info) = view(t, 0);
     let mut records = [record(b"", b""); 5];
     let mut result = init!(klog_read_result);
-    ok(|e| {
+    ok(|e| unsafe {
         klog_decode(
             info.data,
             info.len as usize,

@@ -30,17 +30,17 @@ pub(crate) fn options(offset: i64, timeout_ms: i64) -> klog_wait_options {
 /// Waits for the log end to pass an offset: the status, and where it is then.
 pub(crate) fn waits(log: klog_log, options: &klog_wait_options) -> (klog_status, i64) {
     let mut offset = -7;
-    let status = klog_wait(log, options, &raw mut offset, null_mut());
+    let status = unsafe { klog_wait(log, options, &raw mut offset, null_mut()) };
     (status, offset)
 }
 
 pub(crate) fn append(t: klog_log) {
-    ok(|e| klog_append_one(t, null(), 0, b"v".as_ptr().cast(), 1, 1, null_mut(), e));
+    ok(|e| unsafe { klog_append_one(t, null(), 0, b"v".as_ptr().cast(), 1, 1, null_mut(), e) });
 }
 
 pub(crate) fn token() -> klog_cancel {
     let mut token = klog_cancel { id: 0 };
-    ok(|e| klog_cancel_create(&raw mut token, e));
+    ok(|e| unsafe { klog_cancel_create(&raw mut token, e) });
     token
 }
 
@@ -90,7 +90,7 @@ fn a_wait_ends_with_an_append_a_token_a_close_of_its_handle_or_of_the_manager() 
     assert_eq!(closed[1], (KLOG_OK, 2));
     let cut = woken(
         || waits(t, &options(2, -1)).0,
-        || ok(|e| klog_truncate_to(t, 1, null_mut(), e)),
+        || ok(|e| unsafe { klog_truncate_to(t, 1, null_mut(), e) }),
     );
     assert_eq!(cut, KLOG_ERR_OFFSET_OUT_OF_RANGE);
     let ended = woken(|| waits(t, &options(1, -1)).0, || close(owner));
@@ -112,7 +112,8 @@ fn wrong_options_of_a_wait_are_named() {
     let root = tempfile::tempdir().unwrap();
     let owner = manager(root.path());
     let t = log(owner, "t");
-    let wait = |options: *const klog_wait_options, e| klog_wait(t, options, null_mut(), e);
+    let wait =
+        |options: *const klog_wait_options, e| unsafe { klog_wait(t, options, null_mut(), e) };
     refused(KLOG_ERR_NULL_ARGUMENT, "opts", |e| wait(null(), e));
     let wrong = |part: &str, change: fn(&mut klog_wait_options)| {
         let mut options = options(0, 0);
@@ -150,14 +151,16 @@ fn poll(waiter: klog_waiter, timeout_ms: i64) -> Result<Vec<(u64, i64, klog_stat
     // SAFETY: integers, for which zero is a value.
     let mut places: [klog_ready; 4] = unsafe { std::mem::zeroed() };
     let mut count = 0;
-    let status = klog_waiter_poll(
-        waiter,
-        places.as_mut_ptr(),
-        4,
-        &raw mut count,
-        timeout_ms,
-        null_mut(),
-    );
+    let status = unsafe {
+        klog_waiter_poll(
+            waiter,
+            places.as_mut_ptr(),
+            4,
+            &raw mut count,
+            timeout_ms,
+            null_mut(),
+        )
+    };
     if status != KLOG_OK {
         return Err(status);
     }
@@ -174,9 +177,9 @@ fn a_waiter_tells_which_logs_are_ready() {
     let (t, u) = (log(owner, "t"), log(owner, "u"));
     let mut waiter = klog_waiter { id: 0 };
     let mut fd = -7;
-    ok(|e| klog_waiter_open(owner, &raw mut waiter, &raw mut fd, e));
+    ok(|e| unsafe { klog_waiter_open(owner, &raw mut waiter, &raw mut fd, e) });
     let arm = |log, options: &klog_wait_options, user_data| {
-        ok(|e| klog_waiter_arm(waiter, log, options, user_data, e));
+        ok(|e| unsafe { klog_waiter_arm(waiter, log, options, user_data, e) });
     };
     assert_eq!(poll(waiter, 0), Err(KLOG_ERR_TIMED_OUT));
     arm(t, &options(0, -1), 11);
@@ -197,19 +200,19 @@ fn a_waiter_tells_which_logs_are_ready() {
     assert_eq!(poll(waiter, 0), Ok(vec![(44, -1, KLOG_ERR_CLOSED)]));
     let mut carried = options(0, -1);
     carried.cancel = token();
-    refused(KLOG_ERR_INVALID_ARGUMENT, "cancel", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "cancel", |e| unsafe {
         klog_waiter_arm(waiter, u, &raw const carried, 0, e)
     });
-    refused(KLOG_ERR_NULL_ARGUMENT, "opts", |e| {
+    refused(KLOG_ERR_NULL_ARGUMENT, "opts", |e| unsafe {
         klog_waiter_arm(waiter, u, null(), 0, e)
     });
-    refused(KLOG_ERR_NULL_ARGUMENT, "buf", |e| {
+    refused(KLOG_ERR_NULL_ARGUMENT, "buf", |e| unsafe {
         klog_waiter_poll(waiter, null_mut(), 1, null_mut(), 0, e)
     });
-    refused(KLOG_ERR_INVALID_ARGUMENT, "timeout_ms", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "timeout_ms", |e| unsafe {
         klog_waiter_poll(waiter, null_mut(), 0, null_mut(), -2, e)
     });
-    refused(KLOG_ERR_NULL_ARGUMENT, "out", |e| {
+    refused(KLOG_ERR_NULL_ARGUMENT, "out", |e| unsafe {
         klog_waiter_open(owner, null_mut(), null_mut(), e)
     });
     let closed = woken(
@@ -219,7 +222,7 @@ fn a_waiter_tells_which_logs_are_ready() {
     assert_eq!(closed, Err(KLOG_ERR_CLOSED));
     assert_eq!(klog_waiter_close(waiter), KLOG_ERR_STALE_HANDLE);
     assert_eq!(poll(waiter, -1), Err(KLOG_ERR_STALE_HANDLE));
-    ok(|e| klog_waiter_open(owner, &raw mut waiter, null_mut(), e));
+    ok(|e| unsafe { klog_waiter_open(owner, &raw mut waiter, null_mut(), e) });
     let ended = woken(|| poll(waiter, -1), || close(owner));
     assert_eq!(ended, Err(KLOG_ERR_CLOSED));
     assert_eq!(klog_waiter_close(waiter), KLOG_OK);
@@ -236,15 +239,17 @@ fn reads_and_cursors_wait_and_are_ended() {
         options.cancel = cancel;
         let mut buf = [0u8; 200];
         let mut out = init!(klog_read_result);
-        let status = klog_read(
-            t,
-            0,
-            &raw const options,
-            buf.as_mut_ptr().cast(),
-            200,
-            &raw mut out,
-            null_mut(),
-        );
+        let status = unsafe {
+            klog_read(
+                t,
+                0,
+                &raw const options,
+                buf.as_mut_ptr().cast(),
+                200,
+                &raw mut out,
+                null_mut(),
+            )
+        };
         (status, out.batches, out.log_end_offset)
     };
     assert_eq!(read(0, NEVER), (KLOG_OK, 0, 0));
@@ -260,12 +265,13 @@ fn reads_and_cursors_wait_and_are_ended() {
     wanted.timeout_ms = -1;
     wanted.cancel = cancel;
     let mut cursor = klog_cursor { id: 0 };
-    ok(|e| klog_cursor_open(t, 1, &raw const wanted, &raw mut cursor, e));
+    ok(|e| unsafe { klog_cursor_open(t, 1, &raw const wanted, &raw mut cursor, e) });
     let next = |cursor| {
         // SAFETY: integers and pointers, for which zero is a value.
         let mut places: [klog_record; 4] = unsafe { std::mem::zeroed() };
         let mut out = init!(klog_read_result);
-        let status = klog_cursor_next(cursor, places.as_mut_ptr(), 4, &raw mut out, null_mut());
+        let status =
+            unsafe { klog_cursor_next(cursor, places.as_mut_ptr(), 4, &raw mut out, null_mut()) };
         (status, out.records)
     };
     assert_eq!(woken(|| next(cursor), || append(t)), (KLOG_OK, 1));
@@ -274,7 +280,7 @@ fn reads_and_cursors_wait_and_are_ended() {
     let next_packed = |cursor| {
         let mut out = init!(klog_read_result);
         let buf = place as *mut c_void;
-        let status = klog_cursor_next_packed(cursor, buf, 512, &raw mut out, null_mut());
+        let status = unsafe { klog_cursor_next_packed(cursor, buf, 512, &raw mut out, null_mut()) };
         (status, out.next_offset)
     };
     assert_eq!(woken(|| next_packed(cursor), || append(t)), (KLOG_OK, 3));
@@ -291,7 +297,7 @@ fn reads_and_cursors_wait_and_are_ended() {
         || assert_eq!(klog_cursor_close(cursor), KLOG_OK),
     );
     assert_eq!(closed.0, KLOG_ERR_CLOSED);
-    ok(|e| klog_cursor_open(t, 4, &raw const wanted, &raw mut cursor, e));
+    ok(|e| unsafe { klog_cursor_open(t, 4, &raw const wanted, &raw mut cursor, e) });
     let cancelled = woken(
         || next(cursor),
         || assert_eq!(klog_cancel_fire(cancel), KLOG_OK),
@@ -299,12 +305,12 @@ fn reads_and_cursors_wait_and_are_ended() {
     assert_eq!(cancelled.0, KLOG_ERR_CANCELLED);
     wanted.cancel = NEVER;
     let mut other = klog_cursor { id: 0 };
-    ok(|e| klog_cursor_open(t, 4, &raw const wanted, &raw mut other, e));
+    ok(|e| unsafe { klog_cursor_open(t, 4, &raw const wanted, &raw mut other, e) });
     let ended = woken(
         || {
             let mut out = init!(klog_read_result);
             let buf = place as *mut c_void;
-            klog_cursor_next_packed(other, buf, 512, &raw mut out, null_mut())
+            unsafe { klog_cursor_next_packed(other, buf, 512, &raw mut out, null_mut()) }
         },
         || close(owner),
     );
@@ -323,14 +329,16 @@ fn a_view_waits_and_is_ended() {
         options.cancel = cancel;
         let mut view = klog_view { id: 7 };
         let mut info = init!(klog_view_info);
-        let status = klog_view_open(
-            t,
-            start_offset,
-            &raw const options,
-            &raw mut view,
-            &raw mut info,
-            null_mut(),
-        );
+        let status = unsafe {
+            klog_view_open(
+                t,
+                start_offset,
+                &raw const options,
+                &raw mut view,
+                &raw mut info,
+                null_mut(),
+            )
+        };
         if status == KLOG_OK {
             assert_eq!(klog_view_close(view), KLOG_OK);
         } else {
@@ -372,19 +380,23 @@ fn a_token_ends_a_poll_of_events() {
     let root = tempfile::tempdir().unwrap();
     let owner = manager(root.path());
     let mut events = klog_events { id: 0 };
-    ok(|e| klog_events_open(owner, KLOG_EVENT_ROLLED, 0, &raw mut events, null_mut(), e));
+    ok(|e| unsafe {
+        klog_events_open(owner, KLOG_EVENT_ROLLED, 0, &raw mut events, null_mut(), e)
+    });
     let cancel = token();
     let poll = || {
         let mut buf = [0u8; 100];
-        klog_events_poll(
-            events,
-            buf.as_mut_ptr().cast(),
-            100,
-            null_mut(),
-            -1,
-            cancel,
-            null_mut(),
-        )
+        unsafe {
+            klog_events_poll(
+                events,
+                buf.as_mut_ptr().cast(),
+                100,
+                null_mut(),
+                -1,
+                cancel,
+                null_mut(),
+            )
+        }
     };
     let cancelled = woken(poll, || assert_eq!(klog_cancel_fire(cancel), KLOG_OK));
     assert_eq!(
@@ -401,7 +413,7 @@ fn reads_of_another_leader_epoch_are_refused() {
     let owner = manager(root.path());
     let t = log(owner, "t");
     append(t);
-    ok(|e| klog::unstable::ffi::offsets::klog_epoch_assign(t, 5, 1, e));
+    ok(|e| unsafe { klog::unstable::ffi::offsets::klog_epoch_assign(t, 5, 1, e) });
     append(t);
     let statuses = |flags, leader_epoch| {
         let mut options = init!(klog_read_options);
@@ -413,16 +425,17 @@ fn reads_of_another_leader_epoch_are_refused() {
         let mut out = init!(klog_read_result);
         let mut info = init!(klog_view_info);
         let (mut view, mut cursor) = (klog_view { id: 0 }, klog_cursor { id: 0 });
-        let read = klog_read(t, 0, opts, place, 400, &raw mut out, null_mut());
-        let viewed = klog_view_open(t, 0, opts, &raw mut view, &raw mut info, null_mut());
+        let read = unsafe { klog_read(t, 0, opts, place, 400, &raw mut out, null_mut()) };
+        let viewed =
+            unsafe { klog_view_open(t, 0, opts, &raw mut view, &raw mut info, null_mut()) };
         if viewed == KLOG_OK {
             assert_eq!(klog_view_close(view), KLOG_OK);
         }
-        let opened = klog_cursor_open(t, 0, opts, &raw mut cursor, null_mut());
+        let opened = unsafe { klog_cursor_open(t, 0, opts, &raw mut cursor, null_mut()) };
         if opened != KLOG_OK {
             return [read, viewed, opened];
         }
-        let next = klog_cursor_next_packed(cursor, place, 400, &raw mut out, null_mut());
+        let next = unsafe { klog_cursor_next_packed(cursor, place, 400, &raw mut out, null_mut()) };
         assert_eq!(klog_cursor_close(cursor), KLOG_OK);
         [read, viewed, next]
     };

@@ -1,6 +1,10 @@
 //! Calls of the C ABI in any order, with option structs of any content, on handles that are open, closed, or none: each ends with
 //! a status; what is refused changes nothing; where the log ends is what the calls that were not refused say, also after a close.
 #![allow(
+    clippy::undocumented_unsafe_blocks,
+    reason = "each block is one call of the C ABI, with pointers to local values"
+)]
+#![allow(
     clippy::wildcard_imports,
     clippy::disallowed_methods,
     clippy::cast_possible_truncation,
@@ -138,22 +142,22 @@ fn open(dir: &Path) -> (klog_manager, klog_log) {
     options.put_long(place!(klog_manager_options, dir_count), 1);
     options.put(4, KLOG_OPEN_MANUAL_CLOCK);
     let (mut manager, mut log) = (klog_manager { id: 0 }, klog_log { id: 0 });
-    assert!(good(klog_manager_open(
-        options.at(),
-        &raw mut manager,
-        null_mut()
-    )));
+    assert!(good(unsafe {
+        klog_manager_open(options.at(), &raw mut manager, null_mut())
+    }));
     let mut create = Struct::plain::<klog_log_options>();
     create.put(4, KLOG_LOG_CREATE);
-    let opened = klog_log_open(
-        manager,
-        c"t".as_ptr(),
-        1,
-        0,
-        create.at(),
-        &raw mut log,
-        null_mut(),
-    );
+    let opened = unsafe {
+        klog_log_open(
+            manager,
+            c"t".as_ptr(),
+            1,
+            0,
+            create.at(),
+            &raw mut log,
+            null_mut(),
+        )
+    };
     assert!(good(opened));
     (manager, log)
 }
@@ -244,10 +248,12 @@ impl World {
 
     fn check(&self) {
         let mut end = 0;
-        assert!(good(klog_log_end_offset(self.log, &raw mut end)));
+        assert!(good(unsafe { klog_log_end_offset(self.log, &raw mut end) }));
         assert_eq!(end, self.end, "the log end");
         let mut info = Struct::plain::<klog_log_info>();
-        assert!(good(klog_log_get_info(self.log, info.at(), null_mut())));
+        assert!(good(unsafe {
+            klog_log_get_info(self.log, info.at(), null_mut())
+        }));
         // SAFETY: the struct's own room.
         let info = unsafe { *info.at::<klog_log_info>() };
         let order = [
@@ -262,20 +268,16 @@ impl World {
     /// Closes the manager, as a program ends or as it is killed, and opens the directory again.
     fn reopen(&mut self, flags: u32) {
         for &appender in &self.appenders {
-            good(klog_appender_close(
-                appender,
-                KLOG_CLOSE_DISCARD,
-                null_mut(),
-            ));
+            good(unsafe { klog_appender_close(appender, KLOG_CLOSE_DISCARD, null_mut()) });
         }
-        assert!(good(klog_manager_close(
-            self.manager,
-            flags,
-            -1,
-            null_mut()
-        )));
+        assert!(good(unsafe {
+            klog_manager_close(self.manager, flags, -1, null_mut())
+        }));
         let mut end = 0;
-        assert_eq!(klog_log_end_offset(self.log, &raw mut end), KLOG_ERR_CLOSED);
+        assert_eq!(
+            unsafe { klog_log_end_offset(self.log, &raw mut end) },
+            KLOG_ERR_CLOSED
+        );
         assert!(good(klog_log_close(self.log)));
         (self.manager, self.log) = open(self.dir.path());
     }
@@ -287,33 +289,37 @@ impl World {
         let status = match choices.below(5) {
             0 | 1 => {
                 let records = records(choices);
-                klog_append(log, records.as_ptr(), records.len(), opts, out, null_mut())
+                unsafe { klog_append(log, records.as_ptr(), records.len(), opts, out, null_mut()) }
             }
             2 => {
                 let bytes = choices.long_bytes();
-                klog_append_packed(
-                    log,
-                    bytes.as_ptr().cast(),
-                    bytes.len(),
-                    opts,
-                    out,
-                    null_mut(),
-                )
+                unsafe {
+                    klog_append_packed(
+                        log,
+                        bytes.as_ptr().cast(),
+                        bytes.len(),
+                        opts,
+                        out,
+                        null_mut(),
+                    )
+                }
             }
             3 => {
                 let records = records(choices);
                 let mut batch = [0_u8; 512];
                 let mut len = 0;
-                let status = klog_encode(
-                    records.as_ptr(),
-                    records.len(),
-                    null(),
-                    number(choices),
-                    batch.as_mut_ptr().cast(),
-                    batch.len(),
-                    &raw mut len,
-                    null_mut(),
-                );
+                let status = unsafe {
+                    klog_encode(
+                        records.as_ptr(),
+                        records.len(),
+                        null(),
+                        number(choices),
+                        batch.as_mut_ptr().cast(),
+                        batch.len(),
+                        &raw mut len,
+                        null_mut(),
+                    )
+                };
                 if !good(status) {
                     return;
                 }
@@ -321,17 +327,21 @@ impl World {
                 if let Some(byte) = batch.get_mut(usize::from(at)).filter(|_| at > 60) {
                     *byte ^= choices.u8();
                 }
-                klog_append_batches(log, batch.as_ptr().cast(), len, opts, out, null_mut())
+                unsafe {
+                    klog_append_batches(log, batch.as_ptr().cast(), len, opts, out, null_mut())
+                }
             }
-            _ => klog_append_marker(
-                log,
-                number(choices),
-                number(choices) as i32,
-                u32::from(choices.u8() & 3),
-                number(choices) as i32,
-                out,
-                null_mut(),
-            ),
+            _ => unsafe {
+                klog_append_marker(
+                    log,
+                    number(choices),
+                    number(choices) as i32,
+                    u32::from(choices.u8() & 3),
+                    number(choices) as i32,
+                    out,
+                    null_mut(),
+                )
+            },
         };
         self.appended(status, &mut result);
     }
@@ -346,40 +356,47 @@ impl World {
         match choices.below(5) {
             0 => {
                 let place = buf.as_mut_ptr().cast();
-                good(klog_read(
-                    self.log,
-                    offset,
-                    options.at(),
-                    place,
-                    cap,
-                    result.at(),
-                    null_mut(),
-                ));
+                good(unsafe {
+                    klog_read(
+                        self.log,
+                        offset,
+                        options.at(),
+                        place,
+                        cap,
+                        result.at(),
+                        null_mut(),
+                    )
+                });
             }
             1 => {
                 let opts = options.at();
-                let status = klog_cursor_open(self.log, offset, opts, &raw mut cursor, null_mut());
+                let status = unsafe {
+                    klog_cursor_open(self.log, offset, opts, &raw mut cursor, null_mut())
+                };
                 assert_eq!(good(status), cursor.id != 0);
                 self.cursors.extend((cursor.id != 0).then_some(cursor));
             }
             2 => {
                 let mut info = Struct::plain::<klog_view_info>();
                 let (opts, out) = (options.at(), &raw mut view);
-                let status = klog_view_open(self.log, offset, opts, out, info.at(), null_mut());
+                let status =
+                    unsafe { klog_view_open(self.log, offset, opts, out, info.at(), null_mut()) };
                 assert_eq!(good(status), view.id != 0);
                 self.views.extend((view.id != 0).then_some(view));
             }
             3 => {
                 let batches = choices.long_bytes();
-                good(klog_decode_packed(
-                    batches.as_ptr().cast(),
-                    batches.len(),
-                    u32::from(choices.u8()),
-                    buf.as_mut_ptr().cast(),
-                    cap,
-                    result.at(),
-                    null_mut(),
-                ));
+                good(unsafe {
+                    klog_decode_packed(
+                        batches.as_ptr().cast(),
+                        batches.len(),
+                        u32::from(choices.u8()),
+                        buf.as_mut_ptr().cast(),
+                        cap,
+                        result.at(),
+                        null_mut(),
+                    )
+                });
             }
             _ => {
                 let of = pick(choices, &self.cursors, klog_cursor { id: 0 });
@@ -387,9 +404,13 @@ impl World {
                 // SAFETY: integers and pointers, for which zero is a value.
                 let mut places: [klog_record; 3] = unsafe { std::mem::zeroed() };
                 good(match choices.below(4) {
-                    0 => klog_cursor_next(of, places.as_mut_ptr(), 3, result.at(), null_mut()),
-                    1 => klog_cursor_next_packed(of, place, cap, result.at(), null_mut()),
-                    2 => klog_cursor_seek(of, offset, null_mut()),
+                    0 => unsafe {
+                        klog_cursor_next(of, places.as_mut_ptr(), 3, result.at(), null_mut())
+                    },
+                    1 => unsafe {
+                        klog_cursor_next_packed(of, place, cap, result.at(), null_mut())
+                    },
+                    2 => unsafe { klog_cursor_seek(of, offset, null_mut()) },
                     _ => klog_cursor_close(of),
                 });
             }
@@ -409,12 +430,13 @@ impl World {
         match choices.below(4) {
             0 => {
                 let mut truncated = 0;
-                let status = klog_truncate_to(self.log, offset, &raw mut truncated, null_mut());
+                let status =
+                    unsafe { klog_truncate_to(self.log, offset, &raw mut truncated, null_mut()) };
                 if good(status) && truncated != 0 {
                     assert!(offset < self.end);
                     // A cut inside a batch takes all of it away.
                     let mut end = 0;
-                    good(klog_log_end_offset(self.log, &raw mut end));
+                    good(unsafe { klog_log_end_offset(self.log, &raw mut end) });
                     assert!(end <= offset, "{end} after a cut to {offset}");
                     self.end = end;
                 }
@@ -422,25 +444,15 @@ impl World {
             1 if choices.u8() < 60 => {
                 // A start above the end is a state of its own, which tests/log/holes.rs looks at (log.md 1.2).
                 let start = number(choices).min(offset);
-                if good(klog_truncate_fully(self.log, offset, start, null_mut())) {
+                if good(unsafe { klog_truncate_fully(self.log, offset, start, null_mut()) }) {
                     self.end = offset;
                 }
             }
             2 => {
-                good(klog_delete_records(
-                    self.log,
-                    offset,
-                    null_mut(),
-                    null_mut(),
-                ));
+                good(unsafe { klog_delete_records(self.log, offset, null_mut(), null_mut()) });
             }
             _ => {
-                good(klog_high_watermark_set(
-                    self.log,
-                    offset,
-                    null_mut(),
-                    null_mut(),
-                ));
+                good(unsafe { klog_high_watermark_set(self.log, offset, null_mut(), null_mut()) });
             }
         }
     }
@@ -456,34 +468,40 @@ impl World {
         let (text, mut needed) = (room.as_mut_ptr().cast(), 0);
         let needed = &raw mut needed;
         good(match choices.below(12) {
-            0 => klog_roll(self.log, null_mut(), null_mut()),
-            1 => klog_flush(self.log, number(choices), flags, null_mut()),
-            2 => klog_retain(self.manager, only, flags, null_mut(), null_mut()),
+            0 => unsafe { klog_roll(self.log, null_mut(), null_mut()) },
+            1 => unsafe { klog_flush(self.log, number(choices), flags, null_mut()) },
+            2 => unsafe { klog_retain(self.manager, only, flags, null_mut(), null_mut()) },
             3 => {
                 let cancel = place!(klog_clean_options, cancel);
                 let mut options = Struct::any::<klog_clean_options>(choices, &[cancel]);
                 // Neither slow nor large.
                 options.put_long(place!(klog_clean_options, io_bytes_per_second), 0);
                 options.put_long(place!(klog_clean_options, map_bytes), 1 << 16);
-                klog_clean(self.manager, only, options.at(), null_mut(), null_mut())
+                unsafe { klog_clean(self.manager, only, options.at(), null_mut(), null_mut()) }
             }
-            4 => klog_clean_pause(self.log, null_mut()),
-            5 => klog_clean_resume(self.log, null_mut()),
+            4 => unsafe { klog_clean_pause(self.log, null_mut()) },
+            5 => unsafe { klog_clean_resume(self.log, null_mut()) },
             6 => {
                 let epoch = number(choices) as i32;
-                klog_epoch_assign(self.log, epoch, number(choices), null_mut())
+                unsafe { klog_epoch_assign(self.log, epoch, number(choices), null_mut()) }
             }
             7 => {
                 let mut found = Struct::any::<klog_timestamp_offset>(choices, &[]);
-                klog_offset_for_timestamp(self.log, number(choices), found.at(), null_mut())
+                unsafe {
+                    klog_offset_for_timestamp(self.log, number(choices), found.at(), null_mut())
+                }
             }
             8 => {
                 let mut found = Struct::any::<klog_epoch_offset>(choices, &[]);
-                klog_offset_for_epoch(self.log, number(choices) as i32, found.at(), null_mut())
+                unsafe {
+                    klog_offset_for_epoch(self.log, number(choices) as i32, found.at(), null_mut())
+                }
             }
-            9 => klog_manager_list(self.manager, text, choices.below(300), needed, null_mut()),
-            10 => klog_metrics_text(self.manager, flags, text, 300, needed, null_mut()),
-            _ => klog_checkpoint(self.manager, flags, null_mut()),
+            9 => unsafe {
+                klog_manager_list(self.manager, text, choices.below(300), needed, null_mut())
+            },
+            10 => unsafe { klog_metrics_text(self.manager, flags, text, 300, needed, null_mut()) },
+            _ => unsafe { klog_checkpoint(self.manager, flags, null_mut()) },
         });
     }
 
@@ -498,44 +516,30 @@ impl World {
         let mut ready: [klog_ready; 2] = unsafe { std::mem::zeroed() };
         match choices.below(8) {
             0 => {
-                good(klog_wait(self.log, options.at(), null_mut(), null_mut()));
+                good(unsafe { klog_wait(self.log, options.at(), null_mut(), null_mut()) });
             }
             1 => {
-                if good(klog_waiter_open(
-                    self.manager,
-                    &raw mut waiter,
-                    null_mut(),
-                    null_mut(),
-                )) {
+                if good(unsafe {
+                    klog_waiter_open(self.manager, &raw mut waiter, null_mut(), null_mut())
+                }) {
                     self.waiters.push(waiter);
                 }
             }
             2 => {
                 options.put_long(cancel, 0);
-                good(klog_waiter_arm(
-                    waiter,
-                    self.log,
-                    options.at(),
-                    7,
-                    null_mut(),
-                ));
+                good(unsafe { klog_waiter_arm(waiter, self.log, options.at(), 7, null_mut()) });
             }
             3 => {
                 let places = ready.as_mut_ptr();
-                good(klog_waiter_poll(
-                    waiter,
-                    places,
-                    2,
-                    null_mut(),
-                    0,
-                    null_mut(),
-                ));
+                good(unsafe { klog_waiter_poll(waiter, places, 2, null_mut(), 0, null_mut()) });
             }
             4 => {
                 good(klog_waiter_close(waiter));
             }
             5 => {
-                assert!(good(klog_cancel_create(&raw mut token, null_mut())));
+                assert!(good(unsafe {
+                    klog_cancel_create(&raw mut token, null_mut())
+                }));
                 self.cancels.push(token);
             }
             6 => {
@@ -560,44 +564,34 @@ impl World {
                     options.put_long(append, shared.at::<u8>() as u64);
                 }
                 let out = &raw mut appender;
-                if good(klog_appender_open(self.log, options.at(), out, null_mut())) {
+                if good(unsafe { klog_appender_open(self.log, options.at(), out, null_mut()) }) {
                     self.appenders.push(appender);
                 }
             }
             1 | 2 => {
                 let (from, count) = (records.as_ptr(), records.len());
-                good(klog_appender_add(
-                    appender,
-                    from,
-                    count,
-                    0,
-                    &raw mut ticket,
-                    null_mut(),
-                ));
+                good(unsafe {
+                    klog_appender_add(appender, from, count, 0, &raw mut ticket, null_mut())
+                });
             }
             3 => {
-                good(klog_appender_flush(appender, 0, null_mut()));
+                good(unsafe { klog_appender_flush(appender, 0, null_mut()) });
             }
             4 => {
                 ticket = choices.below(6) as u64;
                 let never = klog_cancel { id: 0 };
-                good(klog_appender_wait(
-                    appender,
-                    ticket,
-                    0,
-                    never,
-                    result.at(),
-                    null_mut(),
-                ));
+                good(unsafe {
+                    klog_appender_wait(appender, ticket, 0, never, result.at(), null_mut())
+                });
             }
             _ => {
                 let flags = u32::from(choices.u8() & 3);
-                good(klog_appender_close(appender, flags, null_mut()));
+                good(unsafe { klog_appender_close(appender, flags, null_mut()) });
             }
         }
         // An appender may append more than it is asked about; where the log ends then is told by the log alone.
         let before = self.end;
-        good(klog_log_end_offset(self.log, &raw mut self.end));
+        good(unsafe { klog_log_end_offset(self.log, &raw mut self.end) });
         assert!(self.end >= before);
     }
 }
@@ -630,7 +624,9 @@ pub(super) fn body(data: &[u8]) {
 
 /// Whatever is closed already answers that.
 fn close_all(world: &World) {
-    assert!(good(klog_manager_close(world.manager, 0, -1, null_mut())));
+    assert!(good(unsafe {
+        klog_manager_close(world.manager, 0, -1, null_mut())
+    }));
     world.cursors.iter().for_each(|&cursor| {
         good(klog_cursor_close(cursor));
     });

@@ -1,5 +1,9 @@
 //! Foreign batches through the C interface: klog_decode and klog_decode_packed, with as much room as they ask for, and less. What
 //! they lend is what a decoder gives.
+#![allow(
+    clippy::undocumented_unsafe_blocks,
+    reason = "each block is one call of the C ABI, with pointers to local values"
+)]
 
 use std::ptr::null_mut;
 
@@ -35,17 +39,19 @@ fn as_batches(data: &[u8]) {
     let mut walk = Batches::new(data);
     let Ok(Some(batch)) = walk.next_batch() else {
         let mut out = result();
-        let status = klog_decode(
-            data.as_ptr().cast(),
-            data.len(),
-            KLOG_READ_CONTROL,
-            null_mut(),
-            0,
-            null_mut(),
-            0,
-            &raw mut out,
-            null_mut(),
-        );
+        let status = unsafe {
+            klog_decode(
+                data.as_ptr().cast(),
+                data.len(),
+                KLOG_READ_CONTROL,
+                null_mut(),
+                0,
+                null_mut(),
+                0,
+                &raw mut out,
+                null_mut(),
+            )
+        };
         assert!(status != KLOG_OK && status != KLOG_ERR_BUFFER_TOO_SMALL);
         return;
     };
@@ -61,17 +67,19 @@ fn check(batch: Batch<'_>, expected: &[Decoded]) {
     let bytes = batch.bytes();
     let call = |records: &mut [klog_record], room: &mut [u8]| {
         let mut out = result();
-        let status = klog_decode(
-            bytes.as_ptr().cast(),
-            bytes.len(),
-            KLOG_READ_CONTROL,
-            records.as_mut_ptr(),
-            records.len(),
-            room.as_mut_ptr().cast(),
-            room.len(),
-            &raw mut out,
-            null_mut(),
-        );
+        let status = unsafe {
+            klog_decode(
+                bytes.as_ptr().cast(),
+                bytes.len(),
+                KLOG_READ_CONTROL,
+                records.as_mut_ptr(),
+                records.len(),
+                room.as_mut_ptr().cast(),
+                room.len(),
+                &raw mut out,
+                null_mut(),
+            )
+        };
         (status, out)
     };
     let (status, asked) = call(&mut [], &mut []);
@@ -99,15 +107,17 @@ fn check(batch: Batch<'_>, expected: &[Decoded]) {
     let mut packed = vec![0; 32];
     let mut out = result();
     let mut pack = |packed: &mut Vec<u8>| {
-        let status = klog_decode_packed(
-            bytes.as_ptr().cast(),
-            bytes.len(),
-            KLOG_READ_CONTROL,
-            packed.as_mut_ptr().cast(),
-            packed.len(),
-            &raw mut out,
-            null_mut(),
-        );
+        let status = unsafe {
+            klog_decode_packed(
+                bytes.as_ptr().cast(),
+                bytes.len(),
+                KLOG_READ_CONTROL,
+                packed.as_mut_ptr().cast(),
+                packed.len(),
+                &raw mut out,
+                null_mut(),
+            )
+        };
         (status, out)
     };
     if let (KLOG_ERR_BUFFER_TOO_SMALL, out) = pack(&mut packed) {

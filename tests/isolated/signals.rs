@@ -1,6 +1,10 @@
 //! Firing a token in a signal handler: no memory is allocated or freed, also in a thread that never called the library, and
 //! the call that carries the token ends. klog.h.
 #![allow(
+    clippy::undocumented_unsafe_blocks,
+    reason = "each block is one call of the C ABI, with pointers to local values"
+)]
+#![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
     reason = "a failure fails the test"
@@ -85,7 +89,7 @@ fn signal(thread: i32) {
 fn token() -> klog_cancel {
     let mut token = klog_cancel { id: 0 };
     assert_eq!(
-        klog_cancel_create(&raw mut token, std::ptr::null_mut()),
+        unsafe { klog_cancel_create(&raw mut token, std::ptr::null_mut()) },
         KLOG_OK
     );
     TOKEN.store(token.id, SeqCst);
@@ -103,21 +107,25 @@ fn a_token_is_fired_in_a_signal_handler() {
     options.dirs = dirs.as_ptr();
     options.dir_count = 1;
     let mut owner = klog_manager { id: 0 };
-    let opened = klog::unstable::ffi::manager::klog_manager_open(
-        &raw const options,
-        &raw mut owner,
-        std::ptr::null_mut(),
-    );
+    let opened = unsafe {
+        klog::unstable::ffi::manager::klog_manager_open(
+            &raw const options,
+            &raw mut owner,
+            std::ptr::null_mut(),
+        )
+    };
     assert_eq!(opened, KLOG_OK);
     let mut events = klog_events { id: 0 };
-    let streamed = klog::unstable::ffi::events::klog_events_open(
-        owner,
-        KLOG_EVENT_ROLLED,
-        0,
-        &raw mut events,
-        std::ptr::null_mut(),
-        std::ptr::null_mut(),
-    );
+    let streamed = unsafe {
+        klog::unstable::ffi::events::klog_events_open(
+            owner,
+            KLOG_EVENT_ROLLED,
+            0,
+            &raw mut events,
+            std::ptr::null_mut(),
+            std::ptr::null_mut(),
+        )
+    };
     assert_eq!(streamed, KLOG_OK);
     install();
     // In a thread that never called the library, while another one sleeps with the token.
@@ -125,7 +133,7 @@ fn a_token_is_fired_in_a_signal_handler() {
     let mut buf = [0u8; 64];
     let place = buf.as_mut_ptr() as usize;
     let answer = support::asleep::woken(
-        || {
+        || unsafe {
             klog::unstable::ffi::events::klog_events_poll(
                 events,
                 place as *mut std::ffi::c_void,
@@ -158,15 +166,17 @@ fn a_token_is_fired_in_a_signal_handler() {
         let sleeper = scope.spawn(move || {
             // SAFETY: it takes nothing and never fails.
             tell.send(unsafe { libc::gettid() }).unwrap();
-            klog::unstable::ffi::events::klog_events_poll(
-                events,
-                place as *mut std::ffi::c_void,
-                64,
-                std::ptr::null_mut(),
-                -1,
-                cancel,
-                std::ptr::null_mut(),
-            )
+            unsafe {
+                klog::unstable::ffi::events::klog_events_poll(
+                    events,
+                    place as *mut std::ffi::c_void,
+                    64,
+                    std::ptr::null_mut(),
+                    -1,
+                    cancel,
+                    std::ptr::null_mut(),
+                )
+            }
         });
         let thread = told.recv().unwrap();
         while !support::asleep::sleeps(thread) {
@@ -177,7 +187,8 @@ fn a_token_is_fired_in_a_signal_handler() {
     });
     assert_eq!(ended, KLOG_ERR_CANCELLED);
     assert_eq!(TOUCHED.load(SeqCst), 0, "memory was allocated or freed");
-    let closed =
-        klog::unstable::ffi::manager::klog_manager_close(owner, 0, -1, std::ptr::null_mut());
+    let closed = unsafe {
+        klog::unstable::ffi::manager::klog_manager_close(owner, 0, -1, std::ptr::null_mut())
+    };
     assert_eq!(closed, KLOG_OK);
 }

@@ -1,6 +1,10 @@
 //! Kafka's answers about the mixed fixture (fixtures/README.md 3.1), each of them: look-ups by time, producers and
 //! transactions by the commands, reads, aborted transactions and epochs through the C interface.
 #![allow(
+    clippy::undocumented_unsafe_blocks,
+    reason = "each block is one call of the C ABI, with pointers to local values"
+)]
+#![allow(
     clippy::unwrap_used,
     clippy::panic,
     clippy::disallowed_methods,
@@ -207,18 +211,20 @@ fn the_commands_print_what_kafka_answers() {
 /// The entries of a range, the walk of which begins with the segment of `from` (state.md 5.7).
 fn aborted_in(log: klog_log, segment_base: i64, upto: i64) -> Vec<klog_aborted_txn> {
     let mut count = 0;
-    let _ = klog_aborted_txns(
-        log,
-        segment_base,
-        upto,
-        std::ptr::null_mut(),
-        0,
-        &raw mut count,
-        std::ptr::null_mut(),
-    );
+    let _ = unsafe {
+        klog_aborted_txns(
+            log,
+            segment_base,
+            upto,
+            std::ptr::null_mut(),
+            0,
+            &raw mut count,
+            std::ptr::null_mut(),
+        )
+    };
     // SAFETY: integers, for which zero is a value.
     let mut found = vec![unsafe { std::mem::zeroed::<klog_aborted_txn>() }; count];
-    ok(|e| {
+    ok(|e| unsafe {
         klog_aborted_txns(
             log,
             segment_base,
@@ -248,7 +254,7 @@ fn read(log: klog_log, asked: &BTreeMap<&str, &str>, buffer: &mut [u8]) -> Strin
     };
     let from: i64 = asked["from"].parse().unwrap();
     let mut result = init!(klog_read_result);
-    let (status, message, _) = call(|e| {
+    let (status, message, _) = call(|e| unsafe {
         klog_read(
             log,
             from,
@@ -308,7 +314,7 @@ fn the_c_interface_answers_as_kafka_does() {
         let (topic, partition) = queries.partition.rsplit_once('-').unwrap();
         let topic = CString::new(topic).unwrap();
         let mut log = klog_log { id: 0 };
-        ok(|e| {
+        ok(|e| unsafe {
             klog_log_open(
                 owner,
                 topic.as_ptr(),
@@ -320,7 +326,7 @@ fn the_c_interface_answers_as_kafka_does() {
             )
         });
         let mut info = init!(klog_log_info);
-        ok(|e| klog_log_get_info(log, &raw mut info, e));
+        ok(|e| unsafe { klog_log_get_info(log, &raw mut info, e) });
         let found = format!(
             "start={} end={} hw={} lso={}",
             info.log_start_offset,
@@ -364,7 +370,9 @@ fn the_c_interface_answers_as_kafka_does() {
                     epochs += 1;
                     let (epoch, expected) = rest.split_once(' ').unwrap();
                     let mut found = init!(klog_epoch_offset);
-                    ok(|e| klog_offset_for_epoch(log, epoch.parse().unwrap(), &raw mut found, e));
+                    ok(|e| unsafe {
+                        klog_offset_for_epoch(log, epoch.parse().unwrap(), &raw mut found, e)
+                    });
                     let found = match found.end_offset {
                         -1 => "-".to_owned(),
                         offset => format!("{}:{offset}", found.leader_epoch),
@@ -431,7 +439,7 @@ fn a_committed_read_of_payments_gives_exactly_the_committed_records() {
     let expected = committed_of(&text.log("payments-0").0);
     let owner = manager(&fixture.dir);
     let mut log = klog_log { id: 0 };
-    ok(|e| {
+    ok(|e| unsafe {
         klog_log_open(
             owner,
             c"payments".as_ptr(),
@@ -447,19 +455,21 @@ fn a_committed_read_of_payments_gives_exactly_the_committed_records() {
         options.isolation = KLOG_ISOLATION_TXN_COMMITTED;
         options.max_bytes = max_bytes;
         let mut cursor = klog_cursor { id: 0 };
-        ok(|e| klog_cursor_open(log, 0, &raw const options, &raw mut cursor, e));
+        ok(|e| unsafe { klog_cursor_open(log, 0, &raw const options, &raw mut cursor, e) });
         let mut found = Vec::new();
         // SAFETY: integers and pointers, for which zero is a value.
         let mut records = vec![unsafe { std::mem::zeroed::<klog_record>() }; at_once];
         let mut result = init!(klog_read_result);
         loop {
-            let status = klog_cursor_next(
-                cursor,
-                records.as_mut_ptr(),
-                at_once,
-                &raw mut result,
-                std::ptr::null_mut(),
-            );
+            let status = unsafe {
+                klog_cursor_next(
+                    cursor,
+                    records.as_mut_ptr(),
+                    at_once,
+                    &raw mut result,
+                    std::ptr::null_mut(),
+                )
+            };
             if status == KLOG_ERR_END {
                 break;
             }

@@ -1,4 +1,8 @@
 //! Waits for a key: each ends with the right record, and nothing else wakes it.
+#![allow(
+    clippy::undocumented_unsafe_blocks,
+    reason = "each block is one call of the C ABI, with pointers to local values"
+)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CStr;
@@ -382,14 +386,16 @@ impl EventLoop {
         options.flags = KLOG_STORE_EVENTS;
         let (dir, mut store) = (dir.to_str().unwrap(), klog_store { id: 0 });
         let name = dir.as_ptr().cast();
-        let status = klog_store_open(
-            name,
-            dir.len(),
-            &raw const options,
-            null(),
-            &raw mut store,
-            null_mut(),
-        );
+        let status = unsafe {
+            klog_store_open(
+                name,
+                dir.len(),
+                &raw const options,
+                null(),
+                &raw mut store,
+                null_mut(),
+            )
+        };
         assert_eq!(status, KLOG_OK);
         Self(store)
     }
@@ -407,32 +413,36 @@ impl EventLoop {
         // SAFETY: integers and pointers, for which zero is a value.
         let mut found = unsafe { std::mem::zeroed() };
         let (key, call) = (key.to_string(), Self::call(KLOG_CALL_NOTIFY));
-        klog_store_wait_for_key(
-            self.0,
-            c"t".as_ptr(),
-            1,
-            key.as_ptr().cast(),
-            key.len(),
-            -1,
-            id,
-            &raw const call,
-            &raw mut found,
-            null_mut(),
-        )
+        unsafe {
+            klog_store_wait_for_key(
+                self.0,
+                c"t".as_ptr(),
+                1,
+                key.as_ptr().cast(),
+                key.len(),
+                -1,
+                id,
+                &raw const call,
+                &raw mut found,
+                null_mut(),
+            )
+        }
     }
 
     /// The ids in the next events, until there are at least so many.
     fn woken(&self, count: usize) -> Vec<u64> {
         let (mut ids, mut text, call) = (Vec::new(), [0u8; 4096], Self::call(0));
         while ids.len() < count {
-            let status = klog_store_events(
-                self.0,
-                &raw const call,
-                text.as_mut_ptr().cast(),
-                text.len(),
-                null_mut(),
-                null_mut(),
-            );
+            let status = unsafe {
+                klog_store_events(
+                    self.0,
+                    &raw const call,
+                    text.as_mut_ptr().cast(),
+                    text.len(),
+                    null_mut(),
+                    null_mut(),
+                )
+            };
             assert_eq!(status, KLOG_OK);
             let lines = CStr::from_bytes_until_nul(&text)
                 .unwrap()
@@ -476,11 +486,14 @@ fn one_handle_has_ten_thousand_waits_and_each_gets_only_its_own_event() {
         }
         assert_eq!(key_waits(&store), cancelled.len());
         for id in cancelled {
-            assert_eq!(klog_store_end_wait(events.0, id, null_mut()), KLOG_OK);
+            assert_eq!(
+                unsafe { klog_store_end_wait(events.0, id, null_mut()) },
+                KLOG_OK
+            );
         }
         eventually(|| key_waits(&store) == 0);
         store.close().unwrap();
-        assert_eq!(klog_store_close(events.0, null_mut()), KLOG_OK);
+        assert_eq!(unsafe { klog_store_close(events.0, null_mut()) }, KLOG_OK);
         owner
             .into_iter()
             .for_each(crate::support::child::Worker::end);

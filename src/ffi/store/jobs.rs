@@ -140,7 +140,7 @@ fn with_topic(
 /// are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_send_later(
+pub unsafe extern "C" fn klog_store_send_later(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -166,7 +166,7 @@ pub extern "C" fn klog_store_send_later(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_send_later_packed(
+pub unsafe extern "C" fn klog_store_send_later_packed(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -193,7 +193,7 @@ pub extern "C" fn klog_store_send_later_packed(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_cancel_send(
+pub unsafe extern "C" fn klog_store_cancel_send(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -247,7 +247,7 @@ fn add_later(
 /// and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_send_later(
+pub unsafe extern "C" fn klog_txn_send_later(
     txn: klog_txn,
     topic: *const c_char,
     topic_len: usize,
@@ -272,7 +272,7 @@ pub extern "C" fn klog_txn_send_later(
 /// err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_send_later_packed(
+pub unsafe extern "C" fn klog_txn_send_later_packed(
     txn: klog_txn,
     topic: *const c_char,
     topic_len: usize,
@@ -299,7 +299,7 @@ pub extern "C" fn klog_txn_send_later_packed(
 /// are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_cancel_send(
+pub unsafe extern "C" fn klog_txn_cancel_send(
     txn: klog_txn,
     topic: *const c_char,
     topic_len: usize,
@@ -335,7 +335,7 @@ pub extern "C" fn klog_txn_cancel_send(
 /// with cap 0; filter, after, call, needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_list_jobs(
+pub unsafe extern "C" fn klog_store_list_jobs(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -370,7 +370,7 @@ pub extern "C" fn klog_store_list_jobs(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_retry_jobs(
+pub unsafe extern "C" fn klog_store_retry_jobs(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -396,7 +396,7 @@ pub extern "C" fn klog_store_retry_jobs(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_discard_jobs(
+pub unsafe extern "C" fn klog_store_discard_jobs(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -421,7 +421,7 @@ pub extern "C" fn klog_store_discard_jobs(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). topic and group are required; call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_pause_group(
+pub unsafe extern "C" fn klog_store_pause_group(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -449,7 +449,7 @@ pub extern "C" fn klog_store_pause_group(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). topic, group and name are required; call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_rename_group(
+pub unsafe extern "C" fn klog_store_rename_group(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,

@@ -49,7 +49,7 @@ fn direction_of(call: *const klog_call) -> Result<Direction> {
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_scan(
+pub unsafe extern "C" fn klog_store_scan(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -78,7 +78,7 @@ pub extern "C" fn klog_store_scan(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_scan_packed(
+pub unsafe extern "C" fn klog_store_scan_packed(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -106,7 +106,7 @@ pub extern "C" fn klog_store_scan_packed(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). topic and count are required; range, call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_count_keys(
+pub unsafe extern "C" fn klog_store_count_keys(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -135,7 +135,7 @@ pub extern "C" fn klog_store_count_keys(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_read_key(
+pub unsafe extern "C" fn klog_store_read_key(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -165,7 +165,7 @@ pub extern "C" fn klog_store_read_key(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_read_key_packed(
+pub unsafe extern "C" fn klog_store_read_key_packed(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -223,7 +223,7 @@ fn wait_for_key(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). topic, key and out are required; call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_wait_for_key(
+pub unsafe extern "C" fn klog_store_wait_for_key(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -252,7 +252,7 @@ pub extern "C" fn klog_store_wait_for_key(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_wait_for_key_packed(
+pub unsafe extern "C" fn klog_store_wait_for_key_packed(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -283,7 +283,7 @@ pub extern "C" fn klog_store_wait_for_key_packed(
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_end_wait(
+pub unsafe extern "C" fn klog_store_end_wait(
     store: klog_store,
     wait_id: u64,
     err: *mut klog_error,
@@ -300,7 +300,7 @@ pub extern "C" fn klog_store_end_wait(
 /// are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_read_key(
+pub unsafe extern "C" fn klog_txn_read_key(
     txn: klog_txn,
     topic: *const c_char,
     topic_len: usize,
@@ -339,7 +339,7 @@ pub extern "C" fn klog_txn_read_key(
 /// err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_read_key_packed(
+pub unsafe extern "C" fn klog_txn_read_key_packed(
     txn: klog_txn,
     topic: *const c_char,
     topic_len: usize,

@@ -19,7 +19,7 @@ use crate::store::{Store, StoreOptions};
 /// Thread class T0 (thread-safe), cost class C4 (may wait). dir and out are required; opts, call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_open(
+pub unsafe extern "C" fn klog_store_open(
     dir: *const c_char,
     dir_len: usize,
     opts: *const klog_store_options,
@@ -62,7 +62,7 @@ pub extern "C" fn klog_store_open(
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
 #[unsafe(no_mangle)]
-pub extern "C" fn klog_store_close(store: klog_store, err: *mut klog_error) -> klog_status {
+pub unsafe extern "C" fn klog_store_close(store: klog_store, err: *mut klog_error) -> klog_status {
     guard("klog_store_close", err, |_| {
         if let Removed::Own(taken) = handles::remove(Kind::Store, store.id)? {
             taken.object().opaque::<Store>()?.close()?;
@@ -87,7 +87,7 @@ pub extern "C" fn klog_store_close(store: klog_store, err: *mut klog_error) -> k
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_events(
+pub unsafe extern "C" fn klog_store_events(
     store: klog_store,
     call: *const klog_call,
     buf: *mut c_char,
@@ -109,7 +109,7 @@ pub extern "C" fn klog_store_events(
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_fd(
+pub unsafe extern "C" fn klog_store_fd(
     store: klog_store,
     out: *mut i32,
     err: *mut klog_error,
@@ -135,7 +135,7 @@ pub extern "C" fn klog_store_fd(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_status(
+pub unsafe extern "C" fn klog_store_status(
     store: klog_store,
     call: *const klog_call,
     buf: *mut c_char,
@@ -156,7 +156,7 @@ pub extern "C" fn klog_store_status(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_metrics(
+pub unsafe extern "C" fn klog_store_metrics(
     store: klog_store,
     call: *const klog_call,
     buf: *mut c_char,
@@ -177,7 +177,7 @@ pub extern "C" fn klog_store_metrics(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). target is required; call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_backup(
+pub unsafe extern "C" fn klog_store_backup(
     store: klog_store,
     target: *const c_char,
     target_len: usize,
@@ -203,7 +203,7 @@ pub extern "C" fn klog_store_backup(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_verify(
+pub unsafe extern "C" fn klog_store_verify(
     store: klog_store,
     call: *const klog_call,
     err: *mut klog_error,

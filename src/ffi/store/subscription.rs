@@ -24,7 +24,7 @@ use crate::types::{Offset, TimestampMs};
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_subscribe(
+pub unsafe extern "C" fn klog_store_subscribe(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -131,7 +131,7 @@ fn with_subscription<T>(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). out is required; call, count and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_subscription_receive(
+pub unsafe extern "C" fn klog_subscription_receive(
     subscription: klog_subscription,
     call: *const klog_call,
     out: *mut klog_message,
@@ -163,7 +163,7 @@ pub extern "C" fn klog_subscription_receive(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). out and buf are required; call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_subscription_receive_packed(
+pub unsafe extern "C" fn klog_subscription_receive_packed(
     subscription: klog_subscription,
     call: *const klog_call,
     out: *mut klog_delivery,
@@ -199,7 +199,7 @@ pub extern "C" fn klog_subscription_receive_packed(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). deliveries, out and received are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_subscription_ack_and_receive(
+pub unsafe extern "C" fn klog_subscription_ack_and_receive(
     subscription: klog_subscription,
     deliveries: *const klog_delivery,
     count: usize,
@@ -227,7 +227,7 @@ pub extern "C" fn klog_subscription_ack_and_receive(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). deliveries, out, buf and received are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_subscription_ack_and_receive_packed(
+pub unsafe extern "C" fn klog_subscription_ack_and_receive_packed(
     subscription: klog_subscription,
     deliveries: *const klog_delivery,
     count: usize,
@@ -282,7 +282,7 @@ pub extern "C" fn klog_subscription_close(subscription: klog_subscription) -> kl
 /// Thread class T0 (thread-safe), cost class C4 (may wait). delivery is required; call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_ack(
+pub unsafe extern "C" fn klog_store_ack(
     store: klog_store,
     delivery: *const klog_delivery,
     call: *const klog_call,
@@ -301,7 +301,7 @@ pub extern "C" fn klog_store_ack(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). deliveries is required; call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_ack_many(
+pub unsafe extern "C" fn klog_store_ack_many(
     store: klog_store,
     deliveries: *const klog_delivery,
     count: usize,
@@ -328,7 +328,7 @@ pub extern "C" fn klog_store_ack_many(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). delivery and reason are required; call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_nack(
+pub unsafe extern "C" fn klog_store_nack(
     store: klog_store,
     delivery: *const klog_delivery,
     how: u32,
@@ -377,7 +377,7 @@ pub extern "C" fn klog_store_nack(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). delivery is required; call, revoked and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_is_revoked(
+pub unsafe extern "C" fn klog_store_is_revoked(
     store: klog_store,
     delivery: *const klog_delivery,
     call: *const klog_call,

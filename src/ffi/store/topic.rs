@@ -19,7 +19,7 @@ use crate::store::{Message, Topic, TopicOptions};
 /// Thread class T0 (thread-safe), cost class C4 (may wait). topic is required; opts, call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_declare(
+pub unsafe extern "C" fn klog_store_declare(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -88,7 +88,7 @@ fn topic_options(given: &klog_topic_options) -> Result<TopicOptions> {
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_send(
+pub unsafe extern "C" fn klog_store_send(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -116,7 +116,7 @@ pub extern "C" fn klog_store_send(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_send_packed(
+pub unsafe extern "C" fn klog_store_send_packed(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -157,7 +157,7 @@ fn send(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). topic, key and out are required; call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_get(
+pub unsafe extern "C" fn klog_store_get(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -185,7 +185,7 @@ pub extern "C" fn klog_store_get(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_get_packed(
+pub unsafe extern "C" fn klog_store_get_packed(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -214,7 +214,7 @@ pub extern "C" fn klog_store_get_packed(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). topic and buf are required; call, count and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_end_offsets(
+pub unsafe extern "C" fn klog_store_end_offsets(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -238,7 +238,7 @@ pub extern "C" fn klog_store_end_offsets(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). topic is required; call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_delete_topic(
+pub unsafe extern "C" fn klog_store_delete_topic(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -258,7 +258,7 @@ pub extern "C" fn klog_store_delete_topic(
 /// Thread class T0 (thread-safe), cost class C4 (may wait). topic and group are required; call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_delete_group(
+pub unsafe extern "C" fn klog_store_delete_group(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -282,7 +282,7 @@ pub extern "C" fn klog_store_delete_group(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_requeue(
+pub unsafe extern "C" fn klog_store_requeue(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,

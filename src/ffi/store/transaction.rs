@@ -29,7 +29,7 @@ pub(super) fn with_txn<T>(
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_begin(
+pub unsafe extern "C" fn klog_txn_begin(
     store: klog_store,
     out: *mut klog_txn,
     err: *mut klog_error,
@@ -51,7 +51,7 @@ pub extern "C" fn klog_txn_begin(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_get(
+pub unsafe extern "C" fn klog_txn_get(
     txn: klog_txn,
     topic: *const c_char,
     topic_len: usize,
@@ -82,7 +82,7 @@ pub extern "C" fn klog_txn_get(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_get_packed(
+pub unsafe extern "C" fn klog_txn_get_packed(
     txn: klog_txn,
     topic: *const c_char,
     topic_len: usize,
@@ -116,7 +116,7 @@ pub extern "C" fn klog_txn_get_packed(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and records are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_send(
+pub unsafe extern "C" fn klog_txn_send(
     txn: klog_txn,
     topic: *const c_char,
     topic_len: usize,
@@ -139,7 +139,7 @@ pub extern "C" fn klog_txn_send(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and buf are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_send_packed(
+pub unsafe extern "C" fn klog_txn_send_packed(
     txn: klog_txn,
     topic: *const c_char,
     topic_len: usize,
@@ -162,7 +162,7 @@ pub extern "C" fn klog_txn_send_packed(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). delivery is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_ack(
+pub unsafe extern "C" fn klog_txn_ack(
     txn: klog_txn,
     delivery: *const klog_delivery,
     err: *mut klog_error,
@@ -179,7 +179,7 @@ pub extern "C" fn klog_txn_ack(
 /// Thread class T1 (one thread at a time), cost class C4 (may wait). call and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_commit(
+pub unsafe extern "C" fn klog_txn_commit(
     txn: klog_txn,
     flags: u32,
     call: *const klog_call,
@@ -205,7 +205,7 @@ pub extern "C" fn klog_txn_commit(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). buf is required; count and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_positions(
+pub unsafe extern "C" fn klog_txn_positions(
     txn: klog_txn,
     buf: *mut klog_position,
     cap: usize,

@@ -28,7 +28,7 @@ fn from_pointer(record: *const klog_record) -> Result<Message> {
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_send_unique(
+pub unsafe extern "C" fn klog_store_send_unique(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -52,7 +52,7 @@ pub extern "C" fn klog_store_send_unique(
 /// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_store_send_unique_packed(
+pub unsafe extern "C" fn klog_store_send_unique_packed(
     store: klog_store,
     topic: *const c_char,
     topic_len: usize,
@@ -79,7 +79,7 @@ pub extern "C" fn klog_store_send_unique_packed(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and record are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_send_unique(
+pub unsafe extern "C" fn klog_txn_send_unique(
     txn: klog_txn,
     topic: *const c_char,
     topic_len: usize,
@@ -99,7 +99,7 @@ pub extern "C" fn klog_txn_send_unique(
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and buf are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
-pub extern "C" fn klog_txn_send_unique_packed(
+pub unsafe extern "C" fn klog_txn_send_unique_packed(
     txn: klog_txn,
     topic: *const c_char,
     topic_len: usize,
