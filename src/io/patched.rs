@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
+use delegate::delegate;
+
 use super::{File, FileIdentity, FileSystem, PinMemory, PinnedBytes, Stat, pin};
 use crate::error::Result;
 use crate::types::to_usize;
@@ -80,6 +82,15 @@ impl PatchedFile {
 }
 
 impl File for PatchedFile {
+    delegate! {
+        to self.base {
+            fn write_at(&self, buf: &[u8], position: u64) -> Result<()>;
+            fn set_len(&self, len: u64) -> Result<()>;
+            fn sync(&self) -> Result<()>;
+            fn is_unlinked(&self) -> bool;
+        }
+    }
+
     fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize> {
         let (patches, end) = (self.patches()?, position.saturating_add(buf.len() as u64));
         let mut read = self.base.read_at(buf, position)?;
@@ -119,24 +130,8 @@ impl File for PatchedFile {
         self.base.pin(range, memory)
     }
 
-    fn write_at(&self, buf: &[u8], position: u64) -> Result<()> {
-        self.base.write_at(buf, position)
-    }
-
     fn identity(&self) -> Result<FileIdentity> {
         Ok(self.patches.file)
-    }
-
-    fn set_len(&self, len: u64) -> Result<()> {
-        self.base.set_len(len)
-    }
-
-    fn sync(&self) -> Result<()> {
-        self.base.sync()
-    }
-
-    fn is_unlinked(&self) -> bool {
-        self.base.is_unlinked()
     }
 
     fn raw_fd(&self) -> Option<RawFd> {

@@ -18,6 +18,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
+use delegate::delegate;
+
 use arc_swap::{ArcSwap, ArcSwapOption};
 
 use super::{
@@ -488,6 +490,23 @@ impl State {
 }
 
 impl FileSystem for PooledFs {
+    delegate! {
+        to self.inner {
+            fn create_dir(&self, path: &Path) -> Result<()>;
+            fn create_dir_with_mode(&self, path: &Path, mode: u32) -> Result<()>;
+            fn stat(&self, path: &Path) -> Result<Stat>;
+            fn canonicalize(&self, path: &Path) -> Result<PathBuf>;
+            fn remove_dir(&self, path: &Path) -> Result<()>;
+            fn set_modified(&self, path: &Path, time: TimestampMs) -> Result<()>;
+            fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>>;
+            fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>>;
+            fn is_locked(&self, path: &Path) -> Result<bool>;
+            fn permissions(&self, path: &Path) -> Result<Option<super::Permissions>>;
+            fn link_count(&self, path: &Path) -> Result<u64>;
+            fn set_mode(&self, path: &Path, mode: u32) -> Result<()>;
+        }
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         let slot = Arc::new(Slot {
             path: ArcSwap::from_pointee(path.to_path_buf()),
@@ -530,24 +549,8 @@ impl FileSystem for PooledFs {
         }
     }
 
-    fn create_dir(&self, path: &Path) -> Result<()> {
-        self.inner.create_dir(path)
-    }
-
-    fn create_dir_with_mode(&self, path: &Path, mode: u32) -> Result<()> {
-        self.inner.create_dir_with_mode(path, mode)
-    }
-
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
         self.pool.retrying(|| self.inner.list(dir))
-    }
-
-    fn stat(&self, path: &Path) -> Result<Stat> {
-        self.inner.stat(path)
-    }
-
-    fn canonicalize(&self, path: &Path) -> Result<PathBuf> {
-        self.inner.canonicalize(path)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
@@ -581,40 +584,8 @@ impl FileSystem for PooledFs {
         self.inner.remove_file(path)
     }
 
-    fn remove_dir(&self, path: &Path) -> Result<()> {
-        self.inner.remove_dir(path)
-    }
-
     fn sync_dir(&self, dir: &Path) -> Result<()> {
         self.pool.retrying(|| self.inner.sync_dir(dir))
-    }
-
-    fn set_modified(&self, path: &Path, time: TimestampMs) -> Result<()> {
-        self.inner.set_modified(path, time)
-    }
-
-    fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
-        self.inner.lock(path)
-    }
-
-    fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
-        self.inner.lock_existing(path)
-    }
-
-    fn is_locked(&self, path: &Path) -> Result<bool> {
-        self.inner.is_locked(path)
-    }
-
-    fn permissions(&self, path: &Path) -> Result<Option<super::Permissions>> {
-        self.inner.permissions(path)
-    }
-
-    fn link_count(&self, path: &Path) -> Result<u64> {
-        self.inner.link_count(path)
-    }
-
-    fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
-        self.inner.set_mode(path, mode)
     }
 
     fn release_below(&self, dir: &Path) {

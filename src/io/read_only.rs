@@ -5,6 +5,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use delegate::delegate;
+
 use super::patched::{Patches, patched};
 use super::{DirEntry, File, FileLock, FileSystem, OpenMode, Stat};
 use crate::error::{Error, ErrorKind, Result};
@@ -78,12 +80,14 @@ fn refused<T>(action: &str, path: &Path) -> Result<T> {
 }
 
 impl FileSystem for ReadOnlyFs {
-    fn uses_descriptors(&self) -> bool {
-        self.base.uses_descriptors()
-    }
-
-    fn release_below(&self, dir: &Path) {
-        self.base.release_below(dir);
+    delegate! {
+        to self.base {
+            fn uses_descriptors(&self) -> bool;
+            fn release_below(&self, dir: &Path);
+            fn canonicalize(&self, path: &Path) -> Result<PathBuf>;
+            fn is_locked(&self, path: &Path) -> Result<bool>;
+            fn permissions(&self, path: &Path) -> Result<Option<super::Permissions>>;
+        }
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
@@ -122,10 +126,6 @@ impl FileSystem for ReadOnlyFs {
         Ok(stat)
     }
 
-    fn canonicalize(&self, path: &Path) -> Result<PathBuf> {
-        self.base.canonicalize(path)
-    }
-
     fn rename(&self, from: &Path, _to: &Path) -> Result<()> {
         refused("rename", from)
     }
@@ -148,14 +148,6 @@ impl FileSystem for ReadOnlyFs {
 
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
         refused("lock", path)
-    }
-
-    fn is_locked(&self, path: &Path) -> Result<bool> {
-        self.base.is_locked(path)
-    }
-
-    fn permissions(&self, path: &Path) -> Result<Option<super::Permissions>> {
-        self.base.permissions(path)
     }
 
     fn set_mode(&self, path: &Path, _mode: u32) -> Result<()> {

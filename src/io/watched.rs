@@ -7,6 +7,8 @@ use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use delegate::delegate;
+
 use super::pin::{PinMemory, PinnedBytes};
 use super::{DirEntry, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Stat, Volume};
 use crate::error::Result;
@@ -153,6 +155,23 @@ impl WatchedFile {
 }
 
 impl File for WatchedFile {
+    delegate! {
+        to self.base {
+            fn len(&self) -> Result<u64>;
+            fn written_from(&self, position: u64) -> Result<Option<u64>>;
+            fn identity(&self) -> Result<FileIdentity>;
+            fn take_in_growth(&self) -> Result<u64>;
+            fn start_sync(&self) -> Result<()>;
+            fn is_pinned_behind(&self, len: u64) -> Result<bool>;
+            fn keep_open(&self) -> Result<crate::io::KeptOpen>;
+            fn is_open(&self) -> bool;
+            fn ready(&self) -> Result<()>;
+            fn rest(&self);
+            fn is_unlinked(&self) -> bool;
+            fn raw_fd(&self) -> Option<RawFd>;
+        }
+    }
+
     fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize> {
         self.tell(FileOperation::Read)?;
         let bytes = self.base.read_at(buf, position)?;
@@ -169,22 +188,6 @@ impl File for WatchedFile {
         Ok(())
     }
 
-    fn len(&self) -> Result<u64> {
-        self.base.len()
-    }
-
-    fn written_from(&self, position: u64) -> Result<Option<u64>> {
-        self.base.written_from(position)
-    }
-
-    fn identity(&self) -> Result<FileIdentity> {
-        self.base.identity()
-    }
-
-    fn take_in_growth(&self) -> Result<u64> {
-        self.base.take_in_growth()
-    }
-
     fn set_len(&self, len: u64) -> Result<()> {
         self.tell(FileOperation::SetLen)?;
         self.watch.before_truncation(&self.path, len)?;
@@ -194,10 +197,6 @@ impl File for WatchedFile {
     fn sync(&self) -> Result<()> {
         self.tell(FileOperation::Sync)?;
         self.base.sync()
-    }
-
-    fn start_sync(&self) -> Result<()> {
-        self.base.start_sync()
     }
 
     fn drop_cache(&self) -> Result<()> {
@@ -214,39 +213,21 @@ impl File for WatchedFile {
         self.tell(FileOperation::Map)?;
         self.base.pin(range, memory)
     }
-
-    fn is_pinned_behind(&self, len: u64) -> Result<bool> {
-        self.base.is_pinned_behind(len)
-    }
-
-    fn keep_open(&self) -> Result<crate::io::KeptOpen> {
-        self.base.keep_open()
-    }
-
-    fn is_open(&self) -> bool {
-        self.base.is_open()
-    }
-
-    fn ready(&self) -> Result<()> {
-        self.base.ready()
-    }
-
-    fn rest(&self) {
-        self.base.rest();
-    }
-
-    fn is_unlinked(&self) -> bool {
-        self.base.is_unlinked()
-    }
-
-    fn raw_fd(&self) -> Option<RawFd> {
-        self.base.raw_fd()
-    }
 }
 
 impl FileSystem for WatchedFs {
-    fn uses_descriptors(&self) -> bool {
-        self.base.uses_descriptors()
+    delegate! {
+        to self.base {
+            fn uses_descriptors(&self) -> bool;
+            fn stat(&self, path: &Path) -> Result<Stat>;
+            fn canonicalize(&self, path: &Path) -> Result<PathBuf>;
+            fn is_locked(&self, path: &Path) -> Result<bool>;
+            fn permissions(&self, path: &Path) -> Result<Option<super::Permissions>>;
+            fn link_count(&self, path: &Path) -> Result<u64>;
+            fn set_mode(&self, path: &Path, mode: u32) -> Result<()>;
+            fn free_bytes(&self, dir: &Path) -> Option<u64>;
+            fn volume(&self, dir: &Path) -> Option<Volume>;
+        }
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
@@ -278,14 +259,6 @@ impl FileSystem for WatchedFs {
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
         self.watch.before(FileOperation::List, dir)?;
         self.base.list(dir)
-    }
-
-    fn stat(&self, path: &Path) -> Result<Stat> {
-        self.base.stat(path)
-    }
-
-    fn canonicalize(&self, path: &Path) -> Result<PathBuf> {
-        self.base.canonicalize(path)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
@@ -327,30 +300,6 @@ impl FileSystem for WatchedFs {
     fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
         self.watch.before(FileOperation::Lock, path)?;
         self.base.lock_existing(path)
-    }
-
-    fn is_locked(&self, path: &Path) -> Result<bool> {
-        self.base.is_locked(path)
-    }
-
-    fn permissions(&self, path: &Path) -> Result<Option<super::Permissions>> {
-        self.base.permissions(path)
-    }
-
-    fn link_count(&self, path: &Path) -> Result<u64> {
-        self.base.link_count(path)
-    }
-
-    fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
-        self.base.set_mode(path, mode)
-    }
-
-    fn free_bytes(&self, dir: &Path) -> Option<u64> {
-        self.base.free_bytes(dir)
-    }
-
-    fn volume(&self, dir: &Path) -> Option<Volume> {
-        self.base.volume(dir)
     }
 
     fn allocate(&self, path: &Path, len: u64) -> Result<()> {

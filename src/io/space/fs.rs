@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
+use delegate::delegate;
+
 use super::ledger::{Entry, Ledger};
 use super::{Space, Spaces};
 use crate::error::Result;
@@ -104,6 +106,22 @@ impl SpaceFs {
 }
 
 impl FileSystem for SpaceFs {
+    delegate! {
+        to self.base {
+            fn list(&self, dir: &Path) -> Result<Vec<DirEntry>>;
+            fn stat(&self, path: &Path) -> Result<Stat>;
+            fn canonicalize(&self, path: &Path) -> Result<PathBuf>;
+            fn sync_dir(&self, dir: &Path) -> Result<()>;
+            fn set_modified(&self, path: &Path, time: TimestampMs) -> Result<()>;
+            fn is_locked(&self, path: &Path) -> Result<bool>;
+            fn permissions(&self, path: &Path) -> Result<Option<Permissions>>;
+            fn link_count(&self, path: &Path) -> Result<u64>;
+            fn set_mode(&self, path: &Path, mode: u32) -> Result<()>;
+            fn uses_descriptors(&self) -> bool;
+            fn release_below(&self, dir: &Path);
+        }
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         let open = || self.base.open(path, mode);
         let space = (mode != OpenMode::Read).then(|| self.spaces.holding(path));
@@ -148,18 +166,6 @@ impl FileSystem for SpaceFs {
         }
     }
 
-    fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
-        self.base.list(dir)
-    }
-
-    fn stat(&self, path: &Path) -> Result<Stat> {
-        self.base.stat(path)
-    }
-
-    fn canonicalize(&self, path: &Path) -> Result<PathBuf> {
-        self.base.canonicalize(path)
-    }
-
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
         let rename = || self.base.rename(from, to);
         // The new name may need another block of its directory.
@@ -185,43 +191,11 @@ impl FileSystem for SpaceFs {
         self.removing(path, self.base.remove_dir(path))
     }
 
-    fn sync_dir(&self, dir: &Path) -> Result<()> {
-        self.base.sync_dir(dir)
-    }
-
-    fn set_modified(&self, path: &Path, time: TimestampMs) -> Result<()> {
-        self.base.set_modified(path, time)
-    }
-
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
         let lock = || self.base.lock(path);
         self.spaces
             .holding(path)
             .map_or_else(lock, |space| space.creating(Some(path), lock))
-    }
-
-    fn is_locked(&self, path: &Path) -> Result<bool> {
-        self.base.is_locked(path)
-    }
-
-    fn permissions(&self, path: &Path) -> Result<Option<Permissions>> {
-        self.base.permissions(path)
-    }
-
-    fn link_count(&self, path: &Path) -> Result<u64> {
-        self.base.link_count(path)
-    }
-
-    fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
-        self.base.set_mode(path, mode)
-    }
-
-    fn uses_descriptors(&self) -> bool {
-        self.base.uses_descriptors()
-    }
-
-    fn release_below(&self, dir: &Path) {
-        self.base.release_below(dir);
     }
 }
 
@@ -256,6 +230,31 @@ impl SpaceFile {
 }
 
 impl File for SpaceFile {
+    delegate! {
+        to self.base {
+            fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize>;
+            fn read_mapped(&self, buf: &mut [u8], position: u64) -> Result<usize>;
+            fn page_cache(&self) -> Option<Arc<PageCache>>;
+            fn trusts_mappings(&self) -> bool;
+            fn write_mapped(&self, buf: &[u8], position: u64, last: Range<usize>) -> Result<()>;
+            fn len(&self) -> Result<u64>;
+            fn written_from(&self, position: u64) -> Result<Option<u64>>;
+            fn identity(&self) -> Result<FileIdentity>;
+            fn take_in_growth(&self) -> Result<u64>;
+            fn sync(&self) -> Result<()>;
+            fn start_sync(&self) -> Result<()>;
+            fn drop_cache(&self) -> Result<()>;
+            fn map(&self, len: u64) -> Result<Option<Mapping>>;
+            fn pin(&self, range: Range<u64>, memory: PinMemory) -> Result<PinnedBytes>;
+            fn is_pinned_behind(&self, len: u64) -> Result<bool>;
+            fn keep_open(&self) -> Result<crate::io::KeptOpen>;
+            fn is_open(&self) -> bool;
+            fn ready(&self) -> Result<()>;
+            fn rest(&self);
+            fn raw_fd(&self) -> Option<RawFd>;
+        }
+    }
+
     fn write_at(&self, buf: &[u8], position: u64) -> Result<()> {
         let bytes = buf.len() as u64;
         self.grow(position.saturating_add(bytes))?;
@@ -270,85 +269,5 @@ impl File for SpaceFile {
             account.ledger.shrink(&account.entry, len);
         }
         Ok(())
-    }
-
-    fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize> {
-        self.base.read_at(buf, position)
-    }
-
-    fn read_mapped(&self, buf: &mut [u8], position: u64) -> Result<usize> {
-        self.base.read_mapped(buf, position)
-    }
-
-    fn page_cache(&self) -> Option<Arc<PageCache>> {
-        self.base.page_cache()
-    }
-
-    fn trusts_mappings(&self) -> bool {
-        self.base.trusts_mappings()
-    }
-
-    fn write_mapped(&self, buf: &[u8], position: u64, last: Range<usize>) -> Result<()> {
-        self.base.write_mapped(buf, position, last)
-    }
-
-    fn len(&self) -> Result<u64> {
-        self.base.len()
-    }
-
-    fn written_from(&self, position: u64) -> Result<Option<u64>> {
-        self.base.written_from(position)
-    }
-
-    fn identity(&self) -> Result<FileIdentity> {
-        self.base.identity()
-    }
-
-    fn take_in_growth(&self) -> Result<u64> {
-        self.base.take_in_growth()
-    }
-
-    fn sync(&self) -> Result<()> {
-        self.base.sync()
-    }
-
-    fn start_sync(&self) -> Result<()> {
-        self.base.start_sync()
-    }
-
-    fn drop_cache(&self) -> Result<()> {
-        self.base.drop_cache()
-    }
-
-    fn map(&self, len: u64) -> Result<Option<Mapping>> {
-        self.base.map(len)
-    }
-
-    fn pin(&self, range: Range<u64>, memory: PinMemory) -> Result<PinnedBytes> {
-        self.base.pin(range, memory)
-    }
-
-    fn is_pinned_behind(&self, len: u64) -> Result<bool> {
-        self.base.is_pinned_behind(len)
-    }
-
-    fn keep_open(&self) -> Result<crate::io::KeptOpen> {
-        self.base.keep_open()
-    }
-
-    fn is_open(&self) -> bool {
-        self.base.is_open()
-    }
-
-    fn ready(&self) -> Result<()> {
-        self.base.ready()
-    }
-
-    fn rest(&self) {
-        self.base.rest();
-    }
-
-    fn raw_fd(&self) -> Option<RawFd> {
-        self.base.raw_fd()
     }
 }

@@ -17,6 +17,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use delegate::delegate;
+
 use super::DirHealth;
 use crate::error::Result;
 use crate::format::epoch_checkpoint;
@@ -233,6 +235,21 @@ impl SpillFs {
 }
 
 impl FileSystem for SpillFs {
+    delegate! {
+        to self.disk {
+            fn create_dir(&self, path: &Path) -> Result<()>;
+            fn canonicalize(&self, path: &Path) -> Result<PathBuf>;
+            fn exchange(&self, one: &Path, other: &Path) -> Result<bool>;
+            fn remove_dir(&self, path: &Path) -> Result<()>;
+            fn sync_dir(&self, dir: &Path) -> Result<()>;
+            fn set_modified(&self, path: &Path, time: TimestampMs) -> Result<()>;
+            fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>>;
+            fn is_locked(&self, path: &Path) -> Result<bool>;
+            fn permissions(&self, path: &Path) -> Result<Option<crate::io::Permissions>>;
+            fn set_mode(&self, path: &Path, mode: u32) -> Result<()>;
+        }
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         let file = match self.spilled.get(path) {
             Some(file) => file,
@@ -319,46 +336,6 @@ impl FileSystem for SpillFs {
             Some(_) => remove_file_if_exists(&*self.disk, path).map(drop),
             None => self.disk.remove_file(path),
         }
-    }
-
-    fn create_dir(&self, path: &Path) -> Result<()> {
-        self.disk.create_dir(path)
-    }
-
-    fn canonicalize(&self, path: &Path) -> Result<PathBuf> {
-        self.disk.canonicalize(path)
-    }
-
-    fn exchange(&self, one: &Path, other: &Path) -> Result<bool> {
-        self.disk.exchange(one, other)
-    }
-
-    fn remove_dir(&self, path: &Path) -> Result<()> {
-        self.disk.remove_dir(path)
-    }
-
-    fn sync_dir(&self, dir: &Path) -> Result<()> {
-        self.disk.sync_dir(dir)
-    }
-
-    fn set_modified(&self, path: &Path, time: TimestampMs) -> Result<()> {
-        self.disk.set_modified(path, time)
-    }
-
-    fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
-        self.disk.lock(path)
-    }
-
-    fn is_locked(&self, path: &Path) -> Result<bool> {
-        self.disk.is_locked(path)
-    }
-
-    fn permissions(&self, path: &Path) -> Result<Option<crate::io::Permissions>> {
-        self.disk.permissions(path)
-    }
-
-    fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
-        self.disk.set_mode(path, mode)
     }
 }
 
