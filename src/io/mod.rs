@@ -193,9 +193,8 @@ pub trait File: Send + Sync + Debug {
     }
     /// Which file it is, whatever has its name by now.
     fn identity(&self) -> Result<FileIdentity>;
-    /// The length in bytes now, also where this is a look that stands still otherwise: what another process appended counts
-    /// from here on.
-    fn take_in_growth(&self) -> Result<u64> {
+    /// Returns the present length. A file of an overlay shows what another process has appended only after this call.
+    fn refresh_len(&self) -> Result<u64> {
         self.len()
     }
     /// Whether the file has no bytes.
@@ -220,13 +219,13 @@ pub trait File: Send + Sync + Debug {
         Ok(None)
     }
     /// A stretch of the file as memory and, where there are descriptors, as a region of one. Both stay as they are, whatever
-    /// becomes of this file and its name; [`Self::set_len`] must not cut below it ([`Self::is_pinned_behind`]). A stretch that
+    /// becomes of this file and its name; [`Self::set_len`] must not cut below it ([`Self::is_pinned_beyond`]). A stretch that
     /// the file does not have is CORRUPT_MESSAGE.
     fn pin(&self, range: Range<u64>, _memory: PinMemory) -> Result<PinnedBytes> {
         pin::read_range(self, range).map(PinnedBytes::copied)
     }
-    /// Whether somebody in this process holds bytes of the file itself behind the first `len`.
-    fn is_pinned_behind(&self, _len: u64) -> Result<bool> {
+    /// Whether this process has pinned bytes of the file beyond the first `len`.
+    fn is_pinned_beyond(&self, _len: u64) -> Result<bool> {
         Ok(false)
     }
     /// Sees to it that the file is open: what follows at once will not fail for want of a descriptor.

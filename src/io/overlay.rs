@@ -2,7 +2,7 @@
 //! load would leave, and writes nothing (design.md).
 //!
 //! A file of the base is seen as long as it was when it was first opened here; what a live owner appends later stays
-//! unseen, so that one look is consistent with itself, until somebody asks for it ([`File::take_in_growth`]). Names that the
+//! unseen, so that one look is consistent with itself, until somebody asks for it ([`File::refresh_len`]). Names that the
 //! base loses meanwhile are simply gone.
 
 use std::collections::BTreeMap;
@@ -511,12 +511,12 @@ impl File for OverlayFile {
         self.base.as_ref()?.page_cache()
     }
 
-    fn take_in_growth(&self) -> Result<u64> {
+    fn refresh_len(&self) -> Result<u64> {
         let mut content = self.content.write();
         if let Some(base) = &self.base
             && content.pages.is_empty()
         {
-            content.base_len = base.take_in_growth()?;
+            content.base_len = base.refresh_len()?;
             content.len = content.base_len;
         }
         Ok(content.len)
@@ -602,16 +602,16 @@ mod tests {
         let owned = base.open(path, OpenMode::ReadWrite).unwrap();
         owned.write_at(b"abc", 10).unwrap();
         assert_eq!(file.len().unwrap(), 4);
-        assert_eq!(file.take_in_growth().unwrap(), 13);
+        assert_eq!(file.refresh_len().unwrap(), 13);
         let mut bytes = [0; 13];
         assert_eq!(file.read_at(&mut bytes, 0).unwrap(), 13);
         assert_eq!(&bytes, b"0123456789abc");
         owned.set_len(2).unwrap();
-        assert_eq!(file.take_in_growth().unwrap(), 2);
+        assert_eq!(file.refresh_len().unwrap(), 2);
         // What was changed here is not its owner's any more.
         file.write_at(b"x", 0).unwrap();
         owned.write_at(b"more", 2).unwrap();
-        assert_eq!(file.take_in_growth().unwrap(), 2);
+        assert_eq!(file.refresh_len().unwrap(), 2);
         assert_eq!(file.identity().unwrap(), owned.identity().unwrap());
     }
 

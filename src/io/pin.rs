@@ -1,6 +1,6 @@
 //! Bytes of a file that stay as they are while somebody holds them, as memory and as a region of a descriptor.
 //!
-//! Whoever would cut a file below pinned bytes asks [`File::is_pinned_behind`] first and, if so, puts another file in its
+//! Whoever would cut a file below pinned bytes asks [`File::is_pinned_beyond`] first and, if so, puts another file in its
 //! place: the pinned one loses its name, not its bytes. Pins count for the whole process, by which file it is, so that a
 //! manager that was opened later knows of those of an earlier one. Other processes do not (hard-cases.md HC42 (b)).
 
@@ -189,7 +189,7 @@ impl Drop for Pin {
 }
 
 /// Whether bytes of a file behind the first `len` are pinned.
-pub(super) fn is_pinned_behind(identity: FileIdentity, len: u64) -> bool {
+pub(super) fn is_pinned_beyond(identity: FileIdentity, len: u64) -> bool {
     let pins = PINS.lock();
     pins.get(&key(identity))
         .and_then(|ends| ends.last_key_value())
@@ -250,8 +250,8 @@ mod tests {
         let is_pinned = |len| {
             // Also through another open file of the same name.
             let again = RealFs.open(&path, OpenMode::Read).unwrap();
-            let seen = again.is_pinned_behind(len).unwrap();
-            assert_eq!(file.is_pinned_behind(len).unwrap(), seen);
+            let seen = again.is_pinned_beyond(len).unwrap();
+            assert_eq!(file.is_pinned_beyond(len).unwrap(), seen);
             seen
         };
         assert!(!is_pinned(0));
@@ -277,7 +277,7 @@ mod tests {
         for memory in [PinMemory::Mapped, PinMemory::Copied] {
             let error = file.pin(2..6, memory).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::CorruptMessage);
-            assert!(!file.is_pinned_behind(0).unwrap());
+            assert!(!file.is_pinned_beyond(0).unwrap());
         }
         assert!(file.pin(5..5, PinMemory::Mapped).unwrap().is_empty());
     }

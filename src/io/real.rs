@@ -143,7 +143,7 @@ impl File for RealFile {
     }
 
     /// Avoids `stat`, after which Linux records the exact time of the owner's next write, at the cost of a journal entry.
-    fn take_in_growth(&self) -> Result<u64> {
+    fn refresh_len(&self) -> Result<u64> {
         // No read or write uses the descriptor's position.
         (&*self.file).seek(SeekFrom::End(0)).or_else(|_| self.len())
     }
@@ -176,7 +176,7 @@ impl File for RealFile {
     }
 
     fn drop_cache(&self) -> Result<()> {
-        if self.is_pinned_behind(0)? {
+        if self.is_pinned_beyond(0)? {
             // The kernel keeps pages that a view has mapped. Writing them again makes the disk match them instead.
             let mut chunk = vec![0; 1 << 16];
             for position in (0..self.len()?).step_by(chunk.len()) {
@@ -241,8 +241,8 @@ impl File for RealFile {
         Ok(PinnedBytes::beside_file(bytes, fd, range.start, pin))
     }
 
-    fn is_pinned_behind(&self, len: u64) -> Result<bool> {
-        Ok(pin::is_pinned_behind(self.identity()?, len))
+    fn is_pinned_beyond(&self, len: u64) -> Result<bool> {
+        Ok(pin::is_pinned_beyond(self.identity()?, len))
     }
 
     fn is_unlinked(&self) -> bool {

@@ -160,9 +160,9 @@ impl File for WatchedFile {
             fn len(&self) -> Result<u64>;
             fn written_from(&self, position: u64) -> Result<Option<u64>>;
             fn identity(&self) -> Result<FileIdentity>;
-            fn take_in_growth(&self) -> Result<u64>;
+            fn refresh_len(&self) -> Result<u64>;
             fn start_sync(&self) -> Result<()>;
-            fn is_pinned_behind(&self, len: u64) -> Result<bool>;
+            fn is_pinned_beyond(&self, len: u64) -> Result<bool>;
             fn keep_open(&self) -> Result<crate::io::KeptOpen>;
             fn is_open(&self) -> bool;
             fn ready(&self) -> Result<()>;

@@ -105,10 +105,13 @@ impl LocalLog {
         &self.shared
     }
 
-    /// Fails if the log directory is offline. Returns whether it has checkpoints that are waiting for free space.
-    pub(super) fn check_online(&self) -> Result<bool> {
-        let health = &self.home.load().health;
-        health.check().map(|()| health.has_postponed())
+    pub(super) fn check_online(&self) -> Result<()> {
+        self.home.load().health.check()
+    }
+
+    /// Whether a full disk has left checkpoints of the directory, or derived files of this log, unwritten.
+    pub(super) fn has_unwritten_files(&self) -> bool {
+        self.home.load().health.has_postponed() || self.has_spilled_files()
     }
 
     pub(super) fn fs(&self) -> &dyn FileSystem {
@@ -303,7 +306,7 @@ impl LocalLog {
     /// Reports an error to the log directory, which goes offline if data may be lost. Returns the error.
     #[cold]
     pub(super) fn record_error(&self, error: Error) -> Error {
-        self.health().judge(error)
+        self.health().record_error(error)
     }
 
     /// As [`Self::record_error`], with `operation` and the partition as the context.

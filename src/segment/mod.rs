@@ -66,7 +66,7 @@ pub(crate) use reader::{BatchReader, Step};
 pub use recover::{Recovery, RecoverySink, Verified};
 pub use scan::{BatchScan, Scanned, Tail};
 pub use time::{MaxTimestamp, RecordTime};
-pub use truncate::SegmentCut;
+pub use truncate::SegmentTruncation;
 pub(crate) use write::FileChanges;
 pub use write::SegmentWriter;
 

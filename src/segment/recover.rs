@@ -217,7 +217,7 @@ impl Segment {
             // The read found bytes missing. That is harmless if the file now ends within `rest`, so that no valid batch was removed.
             Err(e) if e.is_changed_meanwhile() => {
                 // This returns the current length of the file. A read-only open otherwise keeps the length that it saw first.
-                let len = self.file.take_in_growth()?;
+                let len = self.file.refresh_len()?;
                 if rest.contains(&len) {
                     self.size_bytes.store(len, Ordering::SeqCst);
                 }

@@ -29,7 +29,7 @@ impl Segment {
             "the prefix must be part of the segment"
         );
         // "Behind" means after: this asks about the bytes from the position `len` on.
-        if !self.file.is_pinned_behind(len)? {
+        if !self.file.is_pinned_beyond(len)? {
             return Ok(None);
         }
         let path = self.dir.join(self.prefix_file().name());

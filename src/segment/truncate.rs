@@ -2,9 +2,9 @@
 //! means truncation.
 //!
 //! The steps are ordered so that a failure to read or copy changes nothing, and no reader reads beyond the new end:
-//! 1. [`Segment::plan_cut`] computes what will remain.
-//! 2. [`Segment::take_cut`] applies that plan in memory, and the log publishes its new end.
-//! 3. [`SegmentWriter::cut_back`] truncates the `.log` file, and [`Segment::keep_aborted`] truncates the transaction index.
+//! 1. [`Segment::plan_truncation`] computes what will remain.
+//! 2. [`Segment::apply_truncation`] applies that plan in memory, and the log publishes its new end.
+//! 3. [`SegmentWriter::truncate_file`] truncates the `.log` file, and [`Segment::keep_aborted`] truncates the transaction index.
 //!
 //! Bytes of the `.log` file are *pinned* while a zero-copy reader uses them directly in the file. They must stay readable, so such a
 //! file is not truncated in place. Step 1 copies the bytes that remain, and step 3 renames the copy over the file.
@@ -26,7 +26,7 @@ use crate::types::{Offset, TimestampMs};
 
 /// A planned truncation: what will remain of the segment.
 #[derive(Debug)]
-pub struct SegmentCut {
+pub struct SegmentTruncation {
     size_bytes: u64,
     first_removed: Offset,
     indexes: GrowingIndexes,
@@ -37,7 +37,7 @@ pub struct SegmentCut {
     replacement: Option<Arc<dyn File>>,
 }
 
-impl SegmentCut {
+impl SegmentTruncation {
     /// Returns the number of bytes that remain in the `.log` file.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
@@ -60,7 +60,7 @@ impl SegmentCut {
 impl Segment {
     /// Plans the removal of the batch that contains `target` and of all later batches. The segment does not change. The steps that
     /// need much time or disk space run here, so that their failure leaves the segment as it was.
-    pub fn plan_cut(self: &Arc<Self>, target: Offset) -> Result<SegmentCut> {
+    pub fn plan_truncation(self: &Arc<Self>, target: Offset) -> Result<SegmentTruncation> {
         // If the target is beyond the last batch, all bytes remain.
         let size_bytes = self
             .position_of(target, self.size_bytes())?
@@ -91,7 +91,7 @@ impl Segment {
             // No whole batch follows, or its header is corrupt. Corruption in the bytes to remove must not prevent their removal.
             Ok(None) | Err(_) => target,
         };
-        Ok(SegmentCut {
+        Ok(SegmentTruncation {
             size_bytes,
             first_removed,
             indexes,
@@ -113,9 +113,13 @@ impl Segment {
         Ok(max)
     }
 
-    /// Applies a plan in memory, and opens the segment for appending. The caller truncates the files with [`SegmentWriter::cut_back`]
+    /// Applies a plan in memory, and opens the segment for appending. The caller truncates the files with [`SegmentWriter::truncate_file`]
     /// and [`Segment::keep_aborted`], once no reader can be directed beyond the new end.
-    pub fn take_cut(self: &Arc<Self>, cut: SegmentCut, now: TimestampMs) -> Result<SegmentWriter> {
+    pub fn apply_truncation(
+        self: &Arc<Self>,
+        cut: SegmentTruncation,
+        now: TimestampMs,
+    ) -> Result<SegmentWriter> {
         debug_assert!(
             cut.size_bytes <= self.size_bytes(),
             "a truncation must not extend the segment"

@@ -41,7 +41,7 @@ pub struct SegmentWriter {
     stored_offsets: StoredIndex,
     stored_times: StoredIndex,
     changes: FileChanges,
-    /// A copy of the bytes that remain after a truncation. [`Self::cut_back`] renames it over a `.log` file that cannot be truncated in
+    /// A copy of the bytes that remain after a truncation. [`Self::truncate_file`] renames it over a `.log` file that cannot be truncated in
     /// place.
     replacement: Option<Arc<dyn File>>,
     /// Tracks the zeros that were written after the last batch.
@@ -165,7 +165,7 @@ impl SegmentWriter {
     }
 
     /// Writes whole batches after the end of the segment. They are not part of it until [`Self::commit`]. After an error some bytes may
-    /// have been written, and the caller must truncate them with [`Self::cut_back`].
+    /// have been written, and the caller must truncate them with [`Self::truncate_file`].
     pub fn store(&mut self, bytes: &[u8]) -> Result<()> {
         let file = &*self.segment.file;
         let end = self.segment.size_bytes();
@@ -264,7 +264,7 @@ impl SegmentWriter {
     /// The bytes to remove may be *pinned*: a zero-copy reader is using them directly in the file ([`crate::io::File::pin`]). The file is
     /// then durably replaced by a copy of the bytes that remain, and [`Self::segment`] returns a new segment. The old segment can still
     /// be read up to the truncation point.
-    pub fn cut_back(&mut self) -> Result<()> {
+    pub fn truncate_file(&mut self) -> Result<()> {
         self.zero_fill = ZeroFill::default();
         self.changes.has_truncated = true;
         let segment = &self.segment;
@@ -292,7 +292,7 @@ impl SegmentWriter {
         // Truncate if zeros were written, or if the file has another length than the segment. The first case applies even if appends have
         // overwritten all the zeros: `store_mapped` may have mapped the file, and truncating removes that mapping.
         if self.zero_fill.filled() > 0 || self.segment.file.len()? != self.segment.size_bytes() {
-            self.cut_back()?;
+            self.truncate_file()?;
         }
         self.finish_indexes()
     }

@@ -230,7 +230,7 @@ fn take_waiting<T>(
     let min_bytes = min_bytes.min(options.max_bytes as u64);
     let mut waited = Waited::ItIsThere;
     // Out of its range there is nothing to wait for.
-    let truncations = log.cut_count();
+    let truncations = log.truncation_count();
     let start = log.resolve_start(start);
     if start >= log.start_offset() && start <= log.end_offset() {
         waited = wait_to_read(
@@ -243,7 +243,7 @@ fn take_waiting<T>(
         )?;
     }
     loop {
-        let truncations = log.cut_count();
+        let truncations = log.truncation_count();
         let taken = take()?;
         let came = came_to(&taken);
         let is_left_out =

@@ -2,8 +2,6 @@
 //! them as JSON.
 //!
 //! A message is read twice: once to know that it can be read, once to print it. So nothing of it is held.
-//!
-//! The module is public for the `klog` command and the tests. Like every `pub` path outside `klog::unstable`, its items stay as released.
 
 mod bytes;
 pub mod consumer;

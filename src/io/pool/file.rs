@@ -164,8 +164,8 @@ impl File for PooledFile {
         self.handle()?.file.identity()
     }
 
-    fn take_in_growth(&self) -> Result<u64> {
-        self.handle()?.file.take_in_growth()
+    fn refresh_len(&self) -> Result<u64> {
+        self.handle()?.file.refresh_len()
     }
 
     fn set_len(&self, len: u64) -> Result<()> {
@@ -206,8 +206,8 @@ impl File for PooledFile {
         self.handle()?.file.pin(range, memory)
     }
 
-    fn is_pinned_behind(&self, len: u64) -> Result<bool> {
-        self.handle()?.file.is_pinned_behind(len)
+    fn is_pinned_beyond(&self, len: u64) -> Result<bool> {
+        self.handle()?.file.is_pinned_beyond(len)
     }
 
     fn rest(&self) {

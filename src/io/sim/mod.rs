@@ -228,7 +228,7 @@ impl SimFs {
         moments.into_iter().map(Self::on).collect()
     }
 
-    /// From now on somebody is taken to hold all bytes of every file ([`File::is_pinned_behind`]).
+    /// From now on somebody is taken to hold all bytes of every file ([`File::is_pinned_beyond`]).
     pub fn pin_everything(&self) {
         self.shared.lock().all_pinned = true;
     }
@@ -698,7 +698,7 @@ impl File for SimFile {
         Ok(Some(Mapping::from_bytes(content[..len].to_vec())))
     }
 
-    fn is_pinned_behind(&self, len: u64) -> Result<bool> {
+    fn is_pinned_beyond(&self, len: u64) -> Result<bool> {
         let shared = self.fs.shared.lock();
         Ok(shared.all_pinned && shared.disk.content(self.ino).len() as u64 > len)
     }

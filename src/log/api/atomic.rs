@@ -488,10 +488,9 @@ impl Claim {
         request.bytes += entry.bytes;
         request.transient = entry.transient;
         request.reused = entry.reused;
-        // `judge` takes the directory offline if the error is a disk failure.
         let held = health.space().claim(&request).map_err(|e| Refusal {
             request,
-            ..Refusal::of(at, health.judge(e))
+            ..Refusal::of(at, health.record_error(e))
         })?;
         // A later compaction or segment split may have to copy these batches. Raise each log's *demand*, the space that the directory
         // keeps free for such a copy.

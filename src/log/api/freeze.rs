@@ -5,7 +5,7 @@
 //!
 //! 1. It copies the last records and closes the copy. [`Frozen::write_state`] adds the leader epochs and the producer state.
 //! 2. It gives the copy's directory its final name, loads the copy from there, and calls [`Frozen::restore_epochs`].
-//! 3. [`Frozen::go_on_from`] switches the original [`Log`] object to the copy's files. The application's handles to it stay valid.
+//! 3. [`Frozen::switch_to_copy`] switches the original [`Log`] object to the copy's files. The application's handles to it stay valid.
 //!
 //! Implements tests/spec/manager.md 9.3, 9.4.
 
@@ -124,7 +124,7 @@ impl Frozen<'_> {
         clippy::needless_pass_by_value,
         reason = "the copy is unusable afterwards"
     )]
-    pub fn go_on_from(&self, copy: Log) {
+    pub fn switch_to_copy(&self, copy: Log) {
         // Closing the copy has synced all records. That counts as a flush, so the interval of `flush.ms` starts again.
         self.log.flusher.note_flushed();
         // The *retired* files are the `.deleted` files that wait for their delayed deletion. They are in the old directory, which the

@@ -158,7 +158,7 @@ impl Log {
     /// Returns the truncation counter, which changes whenever the log is truncated, moved or reloaded.
     #[must_use]
     #[doc(hidden)]
-    pub fn cut_count(&self) -> u64 {
+    pub fn truncation_count(&self) -> u64 {
         self.published.truncations()
     }
 

@@ -165,8 +165,7 @@ impl DirHealth {
         Ok(())
     }
 
-    /// Replaces the file, and records its content. An error takes the directory offline if it may have lost data, which `judge` decides.
-    /// A full disk or a lack of file descriptors does not.
+    /// Replaces the file, and records its content.
     fn replace(
         &self,
         fs: &dyn FileSystem,
@@ -182,7 +181,7 @@ impl DirHealth {
         } else {
             replace_file
         };
-        replace(fs, &self.path().join(name), content).map_err(|e| self.judge(e))?;
+        replace(fs, &self.path().join(name), content).map_err(|e| self.record_error(e))?;
         state
             .stored
             .insert(name, Durable::Written(content.to_vec()));

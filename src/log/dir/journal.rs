@@ -111,21 +111,20 @@ impl Journal<'_> {
         targets: impl Iterator<Item = (&'t TopicPartition, &'t Arc<Segment>)>,
     ) -> Result<()> {
         let health = self.health;
-        // `judge` takes the directory offline if an error may have lost data.
-        let judge = |e| health.judge(e);
+        let record_error = |e| health.record_error(e);
         health.check()?;
         let open = match &mut *self.open {
             Some(open) => open,
-            none => none.insert(JournalFile::create(fs, health).map_err(judge)?),
+            none => none.insert(JournalFile::create(fs, health).map_err(record_error)?),
         };
         // The segments have allocated disk space for this write, but power loss frees that space, and another program may take it before
         // the replay. The replay then depends on the directory's *reserve*, the space that klog sets aside for a full disk. So the
         // reserve must be durable first.
-        health.space().sync_reserve().map_err(judge)?;
+        health.space().sync_reserve().map_err(record_error)?;
         // The pool of file descriptors must not close the file between the write and the sync.
-        let _stays_open = open.file.keep_open().map_err(judge)?;
+        let _stays_open = open.file.keep_open().map_err(record_error)?;
         let bytes = entry.len().next_multiple_of(ALIGNMENT) as u64;
-        open.make_space(bytes, health).map_err(judge)?;
+        open.make_space(bytes, health).map_err(record_error)?;
         debug_assert!(
             open.position >= ENTRIES_AT && open.position + bytes <= open.len,
             "an entry must be after the header and within the file"
@@ -135,7 +134,7 @@ impl Journal<'_> {
             "a replay finds only aligned entries"
         );
         // If true, a header that makes the older half obsolete is written, and the sync of this entry will make it durable.
-        let is_older_obsolete = open.retire_older_step(bytes).map_err(judge)?;
+        let is_older_obsolete = open.retire_older_step(bytes).map_err(record_error)?;
         // A restart would not replay the entry if the file was removed, or if another process has taken over the directory.
         health
             .check_still_owns(&health.path().join(journal::FILE))
@@ -149,7 +148,7 @@ impl Journal<'_> {
             // outcome is unknown, and the directory goes offline.
             let erased = open.file.write_at(&[0; ALIGNMENT], open.position);
             if !error.is_disk_failure() && erased.and_then(|()| open.file.sync()).is_ok() {
-                return Err(judge(error));
+                return Err(record_error(error));
             }
             let text = format!(
                 "{error}; the write is either complete or absent once the manager is reopened"
@@ -191,7 +190,7 @@ impl Journal<'_> {
             // In an offline directory, an entry may not have reached its logs, so it must stay in the journal.
             self.health.check()?;
             let shrunk = open.checkpoint().and_then(|()| open.file.set_len(len));
-            shrunk.map_err(|e| self.health.judge(e))?;
+            shrunk.map_err(|e| self.health.record_error(e))?;
             open.len = len;
         }
         Ok(())
@@ -214,10 +213,10 @@ impl Journal<'_> {
             return Ok(());
         }
         let dir = self.health.path();
-        let judge = |e| self.health.judge(e);
-        remove_file_if_exists(fs, &dir.join(FILE)).map_err(judge)?;
+        let record_error = |e| self.health.record_error(e);
+        remove_file_if_exists(fs, &dir.join(FILE)).map_err(record_error)?;
         *self.open = None;
-        fs.sync_dir(dir).map_err(judge)
+        fs.sync_dir(dir).map_err(record_error)
     }
 
     /// Closes the file without removing it, so that the next owner replays it.
@@ -236,7 +235,7 @@ impl Journal<'_> {
         }
         // In an offline directory, an entry may not have reached its logs, so it must stay in the journal.
         self.health.check()?;
-        open.checkpoint().map_err(|e| self.health.judge(e))
+        open.checkpoint().map_err(|e| self.health.record_error(e))
     }
 }
 

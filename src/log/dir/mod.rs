@@ -247,7 +247,7 @@ impl DirHealth {
         self.check()?;
         // The counter is read before the sync, because the sync may miss entries that are created while it runs.
         let made = self.names.made.load(Ordering::SeqCst);
-        fs.sync_dir(&self.path).map_err(|e| self.judge(e))?;
+        fs.sync_dir(&self.path).map_err(|e| self.record_error(e))?;
         *durable = made;
         Ok(())
     }
@@ -360,7 +360,7 @@ impl DirHealth {
     /// A failed read, a rejected operation, a full disk and a lack of file descriptors lose nothing, and fail only the one call. An
     /// error in a file of another directory, which a move can meet, says nothing about this one.
     #[must_use]
-    pub fn judge(&self, error: Error) -> Error {
+    pub fn record_error(&self, error: Error) -> Error {
         if error.is_no_space() {
             *self.full_at.lock() = Some(self.monitor().monotonic());
         }

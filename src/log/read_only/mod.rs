@@ -657,8 +657,7 @@ impl Refresher {
     /// Whether the active segment's file is shorter than its known size, or no longer has the `last` known batch.
     fn was_truncated(&self, last: Option<&Scanned>) -> Result<bool> {
         let active = Arc::clone(self.writer.lock().active());
-        // `take_in_growth` returns the file's present length. The overlay otherwise keeps showing the length that it saw last.
-        if active.file().take_in_growth()? < active.size_bytes() {
+        if active.file().refresh_len()? < active.size_bytes() {
             return Ok(true);
         }
         let Some(last) = last else { return Ok(false) };

@@ -99,7 +99,7 @@ impl Remover {
             return self.restart(&mut writer, end, end).map(|()| true);
         };
         // Plan first: that reads the segment, so an unreadable segment fails the call before anything has changed.
-        let plan = kept.plan_cut(target)?;
+        let plan = kept.plan_truncation(target)?;
         let aborted = plan.aborted();
         let first_removed = plan.first_removed();
         // The manifest, the file that lists the segments, may name only segments that exist and are not empty. So remove the segments after
@@ -111,7 +111,8 @@ impl Remover {
         let high_watermark = writer.high_watermark().min(end);
         // Show the shorter log to readers. The closure applies the plan in memory, and reopens `kept` as the active segment.
         writer.begin_truncation(list, start, high_watermark, end, first_removed, || {
-            kept.take_cut(plan, self.local.clock().now()).map(Some)
+            kept.apply_truncation(plan, self.local.clock().now())
+                .map(Some)
         })?;
         let rest = Truncation {
             next: Step::Files {

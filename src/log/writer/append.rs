@@ -218,20 +218,12 @@ impl WriterGuard<'_> {
     }
 
     /// Whether an unsynced append can write without other I/O first. Its batches may still need a roll or a new leader epoch.
-    ///
-    /// In the order of the conditions, such I/O would be:
-    /// - Writing checkpoints that a full disk has postponed. `check_online` returns true if there are any.
-    /// - Writing *spilled* files, which a full disk has left in memory.
-    /// - Refilling the space that the directory reserves for a full disk.
-    /// - Syncing directory entries. The argument `false` is `may_flush`.
-    /// - Adding an entry to the writer history.
-    /// - Reopening the segment's file.
     fn is_ready_for_plain_write(&self) -> Result<bool> {
+        self.local.check_online()?;
         let state = &*self.state;
-        Ok(!self.local.check_online()?
-            && !self.local.has_spilled_files()
+        Ok(!self.local.has_unwritten_files()
             && !state.limits.space().needs_refill()
-            && !state.sync.needs_flush_before_append(false)
+            && !state.sync.needs_flush_before_any_append()
             && state.has_writer_entry
             && self.active().file().is_open())
     }
@@ -284,7 +276,12 @@ impl WriterGuard<'_> {
             let is_roll = step != RollStep::PrepareFirst;
             return Ok(Some(Attempt::Again { step, is_roll }));
         }
-        if self.state.sync.needs_flush_before_append(may_flush) {
+        let needs_flush = if may_flush {
+            self.state.sync.needs_flush_before_synced_append()
+        } else {
+            self.state.sync.needs_flush_before_any_append()
+        };
+        if needs_flush {
             return Ok(Some(Attempt::Again {
                 step: RollStep::FlushFirst,
                 is_roll: false,
@@ -312,8 +309,7 @@ impl WriterGuard<'_> {
     /// not [`RollStep::Done`], the caller must run that step and try again.
     pub(crate) fn start_writer(&mut self) -> Result<RollStep> {
         self.check_writable()?;
-        // `may_flush` is false, so this asks only for the flush that every append would need.
-        if self.state.sync.needs_flush_before_append(false) {
+        if self.state.sync.needs_flush_before_any_append() {
             return Ok(RollStep::FlushFirst);
         }
         // If a truncation has left a gap that the history does not record, the next append rolls. That roll must come before the new
@@ -456,7 +452,7 @@ impl WriterGuard<'_> {
         }
         if let Err(error) = stored {
             // Roll back: truncate the file to its size before the append.
-            let truncated = state.active.cut_back();
+            let truncated = state.active.truncate_file();
             let may_be_stored = truncated.is_err() && may_have_batch;
             if may_have_batch {
                 // Another process may have read that batch. The next append reuses its offsets, so it needs a new writer.

@@ -146,7 +146,7 @@ impl WriterGuard<'_> {
     /// Releases the space that [`Self::prepare_files`] has reserved, which is a range of zeros after the last batch. If that fails, the
     /// zeros remain until the segment is closed.
     pub(crate) fn release_zeros(&mut self) {
-        let _ = self.state.active.cut_back();
+        let _ = self.state.active.truncate_file();
     }
 
     /// Writes batches that are durable in the journal to the segment. Readers in this process do not see them yet.

@@ -158,7 +158,7 @@ impl WriterGuard<'_> {
         self.state.syncs = Syncs::default();
         self.state
             .active
-            .cut_back()
+            .truncate_file()
             .map_err(|e| self.local.record_error(e))
     }
 

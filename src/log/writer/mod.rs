@@ -305,8 +305,7 @@ impl WriterGuard<'_> {
     /// Unless this thread is freeing space, this call also writes those, and fails if there is still no space for them.
     pub(super) fn check_writable(&self) -> Result<()> {
         self.local.check_changeable()?;
-        // `check_online` fails if the log directory is offline, and returns whether it has postponed checkpoints.
-        let has_postponed = self.local.check_online()?;
+        self.local.check_online()?;
         self.check_not_broken()?;
         if self.is_suspended.load(Ordering::SeqCst) {
             let text = format!(
@@ -315,7 +314,7 @@ impl WriterGuard<'_> {
             );
             return Err(self.local.error(ErrorKind::Busy, text));
         }
-        if has_postponed || self.local.has_spilled_files() {
+        if self.local.has_unwritten_files() {
             return self.local.write_spilled();
         }
         Ok(())

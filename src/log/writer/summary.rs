@@ -59,9 +59,8 @@ impl WriterGuard<'_> {
         self.check_writable()?;
         let state = &mut *self.state;
         // The producer state remembers one unsynced snapshot file, which the next flush syncs. If a flush is due, that file may be the
-        // snapshot of a roll. Taking a snapshot now would overwrite the reference to it, so it would never be synced. The argument `true`
-        // asks whether even a synced append would need a flush first, which is the strictest form of the check.
-        if state.sync.needs_flush_before_append(true) {
+        // snapshot of a roll. Taking a snapshot now would overwrite the reference to it, so it would never be synced.
+        if state.sync.needs_flush_before_synced_append() {
             return Ok(None);
         }
         // The files now change by more than appends. Clearing `at_load` makes a clean shutdown sync them all (`close.rs`).

@@ -134,15 +134,18 @@ impl SyncState {
         }
     }
 
-    /// Whether a flush must precede an append. That is always so after a synchronous roll, and for an inherited log.
-    ///
-    /// `may_flush` says that a flush may follow the append. That flush would also have to sync a new log's directory, or the segments of
-    /// deferred rolls. If one of those syncs failed, the append would fail although its records are already in the log. So they come first.
-    pub(super) fn needs_flush_before_append(&self, may_flush: bool) -> bool {
+    /// True after a synchronous roll, and for an inherited log.
+    pub(super) fn needs_flush_before_any_append(&self) -> bool {
         matches!(
             self.entries,
             DirEntrySync::NewSegment | DirEntrySync::Inherited
-        ) || (may_flush && (self.is_new_log() || !self.unsynced.is_empty()))
+        )
+    }
+
+    /// The flush after such an append would also sync a new log's directory, or the segments of deferred rolls. If one of those syncs
+    /// failed, the append would fail although its records are already in the log. So they come first.
+    pub(super) fn needs_flush_before_synced_append(&self) -> bool {
+        self.needs_flush_before_any_append() || self.is_new_log() || !self.unsynced.is_empty()
     }
 
     /// Records that a failed append was truncated away, without a sync.

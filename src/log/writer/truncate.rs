@@ -82,10 +82,8 @@ impl WriterGuard<'_> {
         for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
             remove_file_if_exists(self.local.fs(), &path_of(&self.local.dir(), base, kind))?;
         }
-        self.state.active.cut_back()?;
-        // `cut_back` has truncated the `.log` file after the last batch that the writer has kept. If a zero-copy read still maps the
-        // removed bytes, `cut_back` has replaced the segment with a shorter copy instead. So the segment is published again, for readers
-        // to find that copy.
+        self.state.active.truncate_file()?;
+        // A segment that a view still maps was replaced by a shorter copy, which readers must find.
         let kept = self.active();
         self.published.add_segment(kept);
         kept.keep_aborted(aborted)?;

@@ -126,6 +126,6 @@ impl Compaction {
         if work.watch().is_aborted() {
             return Err(self.cleaning.not_free(log.partition()));
         }
-        split(log, base, position).map_err(|e| log.dir_health().judge(e))
+        split(log, base, position).map_err(|e| log.dir_health().record_error(e))
     }
 }

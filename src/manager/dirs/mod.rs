@@ -299,7 +299,7 @@ impl LogDir {
 
     /// Takes the directory offline if `error` may have lost data, and returns the error.
     pub(super) fn record_error(&self, error: Error) -> Error {
-        self.health.judge(error)
+        self.health.record_error(error)
     }
 
     /// Takes the directory offline during startup.

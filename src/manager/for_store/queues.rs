@@ -263,7 +263,7 @@ impl Queues {
                 });
             });
         }
-        rewritten.map_err(|e| log.dir_health().judge(e))
+        rewritten.map_err(|e| log.dir_health().record_error(e))
     }
 
     fn rewrite(&self, log: &Log, chosen: Sparse) -> Result<bool> {

@@ -111,7 +111,7 @@ impl StoreFiles {
             write_store_file(context, dir.path(), &file)
         };
         match note() {
-            Err(e) if e.is_disk_failure() => Err(dir.judge(e)),
+            Err(e) if e.is_disk_failure() => Err(dir.record_error(e)),
             _ => Ok(()),
         }
     }

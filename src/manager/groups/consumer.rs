@@ -113,7 +113,7 @@ impl Groups {
         for _ in 0..ATTEMPTS_MAX {
             log.catch_up_with_owner()?;
             let opened = self.with_file(consumer, claim, log, group, |file| {
-                let (truncations, cursor) = (log.cut_count(), open());
+                let (truncations, cursor) = (log.truncation_count(), open());
                 // The position is valid only if its directory was there, and no other thread has refreshed a truncation since.
                 file.check_named()?;
                 Ok(Some(cursor?).filter(|cursor| cursor.truncations() == truncations))
@@ -138,7 +138,7 @@ impl Groups {
         let claim = consumer.claim(log, group);
         let claim = &mut *claim.lock();
         let is_repeated = std::mem::replace(&mut claim.has_committed, true);
-        let (now, end) = (log.cut_count(), log.end_offset());
+        let (now, end) = (log.truncation_count(), log.end_offset());
         let truncations = claim.cursor.as_ref().map_or(now, SharedTruncations::get);
         let Some((stored, identity)) =
             log.identify_seen(offset.unwrap_or(Offset::NONE), truncations)

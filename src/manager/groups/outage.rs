@@ -108,7 +108,7 @@ impl Groups {
             durability,
         );
         // The log may have been deleted meanwhile.
-        committed.or_else(|e| log.check_open().and_then(|()| Err(health.judge(e))))
+        committed.or_else(|e| log.check_open().and_then(|()| Err(health.record_error(e))))
     }
 
     fn write_file(

@@ -208,14 +208,14 @@ impl Shard {
         // A read-only log ends at corruption, which may hide any later commit.
         log.published().check_not_blocked()?;
         let is_same =
-            self.source.0.as_ptr() == Arc::as_ptr(log) && self.source.1 == log.cut_count();
+            self.source.0.as_ptr() == Arc::as_ptr(log) && self.source.1 == log.truncation_count();
         if is_same && self.next >= log.end_offset().0 {
             return Ok(());
         }
         // Below the active segment, compaction may have removed a tombstone that was not replayed.
         if !is_same || self.next < log.ends().0.segment_base.max(log.start_offset()).0 {
             *self = Self {
-                source: (Arc::downgrade(log), log.cut_count()),
+                source: (Arc::downgrade(log), log.truncation_count()),
                 next: log.start_offset().0,
                 ..Self::default()
             };

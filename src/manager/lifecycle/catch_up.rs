@@ -57,13 +57,13 @@ impl<'m> Move<'m> {
 
     /// Whether the log has not been truncated since the two were compared.
     fn is_compared(&self) -> bool {
-        self.truncations_seen == Some(self.log.cut_count())
+        self.truncations_seen == Some(self.log.truncation_count())
     }
 
     /// Compares the logs if necessary, or else copies the next batches.
     fn step(&mut self) -> Result<Step> {
         if !self.is_compared() {
-            let truncations = self.log.cut_count();
+            let truncations = self.log.truncation_count();
             let truncation = self.compare()?;
             self.truncations_seen = Some(truncations);
             return Ok(truncation.map_or(Step::Advanced, Step::Truncate));
@@ -116,7 +116,7 @@ impl Lifecycle {
         proceed: &mut dyn FnMut() -> Result<()>,
     ) -> Result<bool> {
         let (log, future) = (moving.log, moving.future);
-        let (end, truncations) = (log.end_offset(), log.cut_count());
+        let (end, truncations) = (log.end_offset(), log.truncation_count());
         let mut is_first = true;
         loop {
             proceed()?;
@@ -131,12 +131,13 @@ impl Lifecycle {
                     self.truncate_future(moving, truncation)?;
                 }
                 // The records were removed during the step. An error with another cause recurs when the log is frozen.
-                Err(_) if (log.start_offset(), log.cut_count()) != (start, truncations) => {
+                Err(_) if (log.start_offset(), log.truncation_count()) != (start, truncations) => {
                     return Ok(false);
                 }
                 Err(e) => return Err(e),
             }
-            if future.end_offset().max(log.start_offset()) >= end || log.cut_count() != truncations
+            if future.end_offset().max(log.start_offset()) >= end
+                || log.truncation_count() != truncations
             {
                 return Ok(false);
             }

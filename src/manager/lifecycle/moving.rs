@@ -313,7 +313,7 @@ impl Lifecycle {
             to.rename(&before, &intent.to)
                 .and_then(|()| self.load_moved(future, to, &intent.to))
                 .and_then(|copy| frozen.restore_epochs(&copy).map(|()| copy))
-                .map(|copy| frozen.go_on_from(copy))
+                .map(|copy| frozen.switch_to_copy(copy))
                 .map_err(|e| {
                     // The copy becomes a future log again, if possible.
                     undone = match to.rename(&intent.to, &before) {

@@ -56,10 +56,10 @@ pub(super) struct Progress {
 impl Memory {
     pub(super) fn of(&mut self, log: &Arc<Log>) -> &mut LogMemory {
         let known = self.logs.entry(log.partition().clone()).or_default();
-        if (known.log.as_ptr(), known.truncations) != (Arc::as_ptr(log), log.cut_count()) {
+        if (known.log.as_ptr(), known.truncations) != (Arc::as_ptr(log), log.truncation_count()) {
             *known = LogMemory {
                 log: Arc::downgrade(log),
-                truncations: log.cut_count(),
+                truncations: log.truncation_count(),
                 ..LogMemory::default()
             };
         }

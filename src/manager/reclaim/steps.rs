@@ -44,7 +44,7 @@ impl Reclaim {
         };
         log.check_open()?;
         log.resume()?;
-        if log.cut_count() != seen.truncations {
+        if log.truncation_count() != seen.truncations {
             return Ok(false);
         }
         match step {

@@ -25,7 +25,8 @@ pub(super) struct Survey<'a> {
 impl<'a> Survey<'a> {
     /// Starts with a log that can free nothing.
     pub(super) fn new(log: &'a Log, availability: Availability) -> Self {
-        let (truncations, config, group) = (log.cut_count(), log.config(), log.holding_group());
+        let (truncations, config, group) =
+            (log.truncation_count(), log.config(), log.holding_group());
         let (segments, end) = (log.segments(), log.end_offset());
         let states =
             with_limits(segments.as_slice(), Offset::MAX).map(|(segment, next)| SegmentState {

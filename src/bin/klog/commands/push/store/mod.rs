@@ -263,7 +263,7 @@ impl States {
                 trim(log, pusher.args.local_group.as_deref());
                 let may_skip = pusher.args.continue_after.contains(&Loss::Deleted)
                     && stream.state.timers.is_none();
-                stream.state.needs = Some(Needs::of(log, stream.log.cut_count(), may_skip));
+                stream.state.needs = Some(Needs::of(log, stream.log.truncation_count(), may_skip));
                 if let Some(map) = &mut stream.state.map
                     && map.len() > named_offsets(log).count() + 4 * RUNS_KEPT
                 {

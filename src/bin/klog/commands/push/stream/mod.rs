@@ -184,7 +184,7 @@ impl Stream {
         while self.writers.reload(&self.log)? {
             self.log.refresh(None).map_err(Fault::of_refresh)?;
         }
-        let truncations = self.log.cut_count();
+        let truncations = self.log.truncation_count();
         if self.checked_at.replace(truncations) != Some(truncations) {
             self.committed_locally = None;
         }
@@ -198,7 +198,7 @@ impl Stream {
     pub(super) fn checked_next(&self) -> Option<Offset> {
         let Progress { next, writer, .. } = self.progress;
         let is_broken = matches!(self.writers.compare(next, writer), Continuity::Broken(_));
-        (self.checked_at == Some(self.log.cut_count()) && !is_broken).then_some(next)
+        (self.checked_at == Some(self.log.truncation_count()) && !is_broken).then_some(next)
     }
 
     fn move_to(&mut self, next: Offset) {
