@@ -1,18 +1,23 @@
-"""Prints the README's chart as SVG. Usage: chart.py FOLDER, which has the files bench-NAME.txt of benches/all."""
+"""Draws the charts of the manual. benches/plot runs this with matplotlib.
 
-import math
+Usage: chart.py speed FOLDER SVG     FOLDER has the files bench-NAME.txt of benches/all
+       chart.py growth JSON FOLDER   JSON is what the benchmark `growth` writes
+"""
+
+import json
 import re
 import sys
-from collections.abc import Iterator
 from dataclasses import dataclass
-from html import escape
 from pathlib import Path
 
-WIDTH, TOP, ROW_HEIGHT, GROUP_GAP = 760, 64, 22, 12
-# The axis is logarithmic, so that half the speed and twice the speed have bars of one length.
-EQUAL_X, DOUBLING_WIDTH = 530, 42
+from matplotlib import pyplot, style
+
 # Readers who see few colours can tell these apart.
+style.use("tableau-colorblind10")
 FASTER, SLOWER = "#0072b2", "#d55e00"
+# Text stays text, and the same figures give the same file.
+pyplot.rcParams.update({"svg.fonttype": "none", "svg.hashsalt": "klog", "figure.constrained_layout.use": True})
+METADATA = {"Date": None, "Creator": None}
 RATIO = r"(\d+\.\d\d)\b"
 
 
@@ -68,39 +73,42 @@ GROUPS = {
 }
 
 
-def text(x: float, y: float, content: str, style: str = "") -> str:
-    return f'<text x="{x:.0f}" y="{y:.0f}" {style}>{escape(content, quote=False)}</text>'
+def draw_speed(folder: Path, svg: Path) -> None:
+    ratios = {f"{name}: {bar.label}": bar.ratio(folder) for name, bars in GROUPS.items() for bar in bars}
+    figure, axes = pyplot.subplots(figsize=(9, 4))
+    figure.suptitle("klog's speed as a multiple of each alternative's")
+    for label, ratio in ratios.items():
+        axes.barh(label, abs(ratio - 1), left=min(ratio, 1), color=FASTER if ratio >= 1 else SLOWER)
+        axes.annotate(f" {ratio:.{2 if ratio < 1 else 1}f}", (max(ratio, 1), label), va="center")
+    # The axis is logarithmic, so that half the speed and twice the speed have bars of one length.
+    axes.set_xscale("log", base=2)
+    axes.xaxis.set_major_formatter("{x:g}")
+    axes.set_xlim(min(1, *ratios.values()) / 2, max(1, *ratios.values()) * 2)
+    axes.set_xlabel("above 1, klog is faster")
+    axes.axvline(1, color="#444")
+    axes.invert_yaxis()
+    figure.savefig(svg, metadata=METADATA)
 
 
-def draw_bar(label: str, ratio: float, y: int) -> Iterator[str]:
-    end = EQUAL_X + DOUBLING_WIDTH * math.log2(ratio)
-    left, right = sorted((EQUAL_X, end))
-    colour = FASTER if ratio >= 1 else SLOWER
-    yield text(150, y, label)
-    yield f'<rect x="{left:.1f}" y="{y - 12}" width="{right - left:.1f}" height="16" fill="{colour}"/>'
-    yield text(right + 6, y, f"{ratio:.{2 if ratio < 1 else 1}f}")
-
-
-def draw(folder: Path) -> Iterator[str]:
-    height = TOP + sum(len(bars) * ROW_HEIGHT + GROUP_GAP for bars in GROUPS.values()) - GROUP_GAP
-    size = f'viewBox="0 0 {WIDTH} {height}" width="{WIDTH}" font-family="sans-serif" font-size="13"'
-    yield f'<svg xmlns="http://www.w3.org/2000/svg" {size}>'
-    yield '<rect width="100%" height="100%" fill="white"/>'
-    yield text(12, 24, "klog's speed as a multiple of each alternative's", 'font-size="15" font-weight="bold"')
-    yield text(EQUAL_X - 8, TOP - 22, "klog is slower", f'text-anchor="end" fill="{SLOWER}"')
-    yield text(EQUAL_X + 8, TOP - 22, "klog is faster (logarithmic scale)", f'fill="{FASTER}"')
-    y = TOP
-    for name, bars in GROUPS.items():
-        yield text(12, y, name, 'font-weight="bold"')
-        for bar in bars:
-            yield from draw_bar(bar.label, bar.ratio(folder), y)
-            y += ROW_HEIGHT
-        y += GROUP_GAP
-    yield f'<path d="M{EQUAL_X} {TOP - 34}V{height - 12}" stroke="#444"/>'
-    yield "</svg>"
+def draw_growth(file: Path, folder: Path) -> None:
+    for chart in json.loads(file.read_text()):
+        figure, axes = pyplot.subplots(figsize=(7.5, 5))
+        axes.set(title=chart["title"], xlabel=chart["x"], ylabel=chart["y"])
+        for curve, marker in zip(chart["curves"], "os^Dv<>", strict=False):
+            sizes, costs = zip(*curve["points"], strict=True)
+            axes.loglog(sizes, costs, marker=marker, label=f"{curve['name']} (exponent {curve['exponent']:.2f})")
+        size, cost = chart["curves"][0]["points"][0]
+        axes.axline((size, cost), (2 * size, 2 * cost), color="grey", linestyle="--", label="linear")
+        axes.grid()
+        figure.legend(loc="outside lower center")
+        figure.savefig(folder / f"{chart['file']}.svg", metadata=METADATA)
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 2:
-        raise SystemExit(__doc__)
-    print(*draw(Path(sys.argv[1])), sep="\n")
+    match sys.argv[1:]:
+        case ["speed", source, target]:
+            draw_speed(Path(source), Path(target))
+        case ["growth", source, target]:
+            draw_growth(Path(source), Path(target))
+        case _:
+            raise SystemExit(__doc__)

@@ -1,5 +1,7 @@
 //! A curve over sizes: how steep it is, and how steep it may be.
 
+use serde_json::{Value, json};
+
 /// What is asked of a curve.
 #[derive(Clone, Copy)]
 pub(crate) enum Asked {
@@ -28,6 +30,18 @@ pub(crate) struct Chart {
     pub(crate) x: &'static str,
     pub(crate) y: &'static str,
     pub(crate) curves: Vec<Curve>,
+}
+
+impl Chart {
+    pub(crate) fn to_json(&self) -> Value {
+        let mut curves = Vec::new();
+        for curve in &self.curves {
+            curves.push(
+                json!({"name": curve.name, "exponent": curve.exponent(), "points": curve.points}),
+            );
+        }
+        json!({"file": self.file, "title": self.title, "x": self.x, "y": self.y, "curves": curves})
+    }
 }
 
 impl Curve {

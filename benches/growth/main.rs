@@ -1,8 +1,8 @@
-//! How time and memory grow with bytes, segments and partitions: `make growth`.
+//! How time and memory grow with bytes, segments and partitions: `make bench PARTS=growth`.
 //!
 //! Each piece of work is measured at sizes ten times as large as the one before, the shortest of some times, since what others
 //! do on the machine only adds. Over the sizes an exponent is fitted: 1 is linear. A curve that is worse than linear fails, and so
-//! does a look-up that takes much longer in a large log than in a small one. The curves go to docs/internals/growth as pictures, the figures
+//! does a look-up that takes much longer in a large log than in a small one. The curves go to target/bench-growth.json, and the figures
 //! to target/bench-growth.txt. `tests/manager/growth` counts the same at the file system, whatever the machine is doing.
 //!
 //! `--long` takes ten times as much; `--smoke` next to nothing, and writes nothing: a test that all of it works.
@@ -21,7 +21,6 @@
 mod bytes;
 mod curve;
 mod partitions;
-mod picture;
 mod segments;
 mod upkeep;
 
@@ -182,9 +181,11 @@ fn main() {
     let took = began.elapsed().as_secs();
     println!("{} curves in {took} s", all().count());
     if is_smoke {
-        for chart in &charts {
-            assert!(picture::draw(chart).ends_with("</svg>\n"));
-        }
+        assert!(
+            charts
+                .iter()
+                .all(|chart| chart.to_json()["curves"][0]["points"][0].is_array())
+        );
         return;
     }
     write(&charts, &table);
@@ -194,14 +195,10 @@ fn main() {
     }
 }
 
-/// The pictures, and the table.
+/// Writes the curves for `benches/chart.py`, and the table.
 fn write(charts: &[Chart], table: &str) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let pictures = root.join("docs/internals/growth");
-    fs::create_dir_all(&pictures).unwrap();
-    for chart in charts {
-        let path = pictures.join(format!("{}.svg", chart.file));
-        fs::write(path, picture::draw(chart)).unwrap();
-    }
+    let curves: serde_json::Value = charts.iter().map(Chart::to_json).collect();
+    fs::write(root.join("target/bench-growth.json"), curves.to_string()).unwrap();
     fs::write(root.join("target/bench-growth.txt"), table).unwrap();
 }
