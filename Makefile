@@ -16,7 +16,7 @@ ORIGIN := $$ORIGIN
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help quickstart install install-lib dist go-lib raft-sample go-bench check test gates test-more ci-all test-long header config-docs bench bench-all bench-long growth peers log-bench jobs-bench raft-bench interop java java-install java-bench python-bench tools clean
+.PHONY: help quickstart install install-lib dist go-lib raft-sample check test gates test-more ci-all test-long header config-docs bench interop java java-install tools clean
 
 help: ## List these commands.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
@@ -83,53 +83,8 @@ header: ## Render include/klog.h from src/ffi, and the list of exported function
 config-docs: ## Generate docs/reference/configuration.md from the key table.
 	KLOG_WRITE_DOCS=1 tests/run/cargo-test --quiet --test project configuration::
 
-# Without the command, which the benchmarks do not need and which takes long to link.
-BENCH := $(CARGO) bench --no-default-features
-
-bench: interop ## Benchmark against Kafka's storage classes and raw I/O; writes target/bench-*.txt.
-	$(BENCH) --bench beside
-	$(BENCH) --bench growth
-
-bench-all: ## Measure every figure of docs/reference/benchmarks.md in one run, and draw the README's chart.
-	benches/all
-
-bench-long: interop ## Run make bench with more rounds and larger logs; then other queues, C calls and dump-log.
-	$(BENCH) --bench beside -- --long
-	$(BENCH) --bench growth -- --long
-	benches/peers/run --long
-	benches/peers/run jobs
-	-benches/application/run table
-	-benches/application/run events
-	-benches/application/run atomic
-	-benches/application/run queue
-	-benches/application/run store
-	-benches/application/run costs
-	-benches/application/run timers
-	$(BENCH) --bench groups
-	$(BENCH) --bench calls --features sim,test-hooks
-	$(CARGO) bench --bench dump_log
-	$(CARGO) bench --bench push --features cluster
-	benches/archives $(TARGET)/release/klog $(TARGET)
-
-go-bench: go-lib ## Benchmark the Go binding against C, its idle workers, and its cost per job.
-	cd bindings/go && go test -run none -bench BesideC -benchtime 60x .
-	cd bindings/go && go test -run none -bench IdleWorkers -benchtime 300x .
-	cd bindings/go && go test -run none -bench Backlog -benchtime 200000x .
-
-growth: ## Measure how time and memory grow with bytes, segments and partitions; writes docs/internals/growth.
-	$(BENCH) --bench growth
-
-peers: ## Benchmark against other embeddable queues and logs; writes target/bench-peers.txt.
-	benches/peers/run
-
-log-bench: ## Benchmark the log API from C, Go and Java against Kafka, Pebble and RocksDB; writes target/bench-log.txt. PARTS="go java" selects parts.
-	benches/log/run $(PARTS)
-
-jobs-bench: ## Benchmark jobs against NATS and honker; writes target/bench-jobs.txt. KLOG_ARCHIVE=FILE takes a built library.
-	benches/peers/run jobs
-
-raft-bench: ## Benchmark the raft sample against raft-wal and raft-boltdb; writes target/bench-raft.txt.
-	benches/peers/raft/run
+bench: ## Benchmark against Kafka's storage classes and raw I/O. PARTS="log jobs" selects others; PARTS=help lists them.
+	@benches/run $(or $(PARTS),beside growth)
 
 interop: tests/interop/target/klog-interop.jar ## Build the test driver for Kafka's storage classes.
 
@@ -142,14 +97,6 @@ java: ## Build the Java binding, and run its tests.
 
 java-install: ## Build the jar, and install it in the local Maven repository.
 	@bindings/java/install
-
-java-bench: interop ## Benchmark both Java backends against C and Kafka. TURNS=3
-	@bindings/java/with-kafka/bench $(TURNS)
-	@bindings/java/benches/virtual-threads
-
-python-bench: ## Benchmark the Python binding against sqlite3 and persist-queue. KLOG_ARCHIVE=FILE takes a built library.
-	$(if $(KLOG_ARCHIVE),,packaging/build)
-	@KLOG_ARCHIVE=$(or $(KLOG_ARCHIVE),$(TARGET)/release/libklog.a) tests/run/python bench.py $(abspath $(or $(KLOG_BENCH_DIR),target))
 
 tools: ## Install what the tests need and the machine lacks.
 	@tests/run/setup

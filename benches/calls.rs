@@ -1,4 +1,4 @@
-//! What calls of the C ABI cost, as multiples of an empty one. `make bench-long` runs it.
+//! What calls of the C ABI cost, as multiples of an empty one. `make bench PARTS=long` runs it.
 #![allow(clippy::unwrap_used, clippy::cast_precision_loss, clippy::print_stdout)]
 
 #[path = "support/calls.rs"]

@@ -1,4 +1,4 @@
-"""Compares klog with sqlite3 and persist-queue at equal durability. Usage: bench.py DIR, or `make python-bench`.
+"""Compares klog with sqlite3 and persist-queue at equal durability. Usage: bench.py DIR, or `make bench PARTS=python`.
 
 Prints the medians of interleaved rounds in wall time, and exits with 1 if a ratio misses its target.
 """

@@ -116,12 +116,34 @@ fn each_row_has_a_name_of_its_own_and_known_tools_and_paths() {
 }
 
 #[test]
+fn each_deferred_test_has_a_part_that_ci_runs() {
+    let (parts, list) = (parts(), read("tests/run/deferred.txt"));
+    for row in list.lines().filter(|line| !line.starts_with('#')) {
+        let fields: Vec<_> = row.split_whitespace().collect();
+        let [suite, name, _] = fields[..] else {
+            panic!("not three fields: {row}");
+        };
+        let part = parts.iter().find(|part| part.name == name);
+        assert!(
+            part.is_some_and(|part| part.group == "gates" || part.takes_turns()),
+            "{row}"
+        );
+        assert!(
+            parts
+                .iter()
+                .any(|part| part.name == suite && part.group == "test"),
+            "{row}"
+        );
+    }
+}
+
+#[test]
 fn ci_runs_every_test_binary_and_gate() {
     let commands = read("tests/run/commands").replace(';', " ");
     let words: Vec<_> = commands.split_whitespace().collect();
     let run: Vec<_> = words
         .windows(2)
-        .filter(|pair| ["--test", "all_except", "with_kafka"].contains(&pair[0]))
+        .filter(|pair| ["--test", "without_deferred", "with_kafka"].contains(&pair[0]))
         .map(|pair| pair[1])
         .collect();
     let mut binaries = names_in("tests");

@@ -190,6 +190,12 @@ fn missing_settings(line: &str) -> Vec<&str> {
     let table = read("tests/run/parts.txt");
     let rows = table.lines().map(words);
     let names: Vec<_> = rows.flat_map(|row| row.into_iter().take(2)).collect();
+    let is_part = |part: &&str| {
+        if line.contains("make bench") {
+            return *part == "help" || read("benches/run").contains(&format!("\npart_{part}()"));
+        }
+        names.contains(part)
+    };
     let parts = line.split_once("PARTS=").map_or("", |(_, value)| {
         let (value, end) = value.strip_prefix('"').map_or((value, ' '), |v| (v, '"'));
         value.split(end).next().unwrap()
@@ -200,7 +206,7 @@ fn missing_settings(line: &str) -> Vec<&str> {
         name.starts_with("KLOG_").then_some(name)
     });
     parts
-        .filter(|part| !names.contains(part))
+        .filter(|part| !is_part(part))
         .chain(variables.filter(|name| !is_in_code(name, ".")))
         .collect()
 }
@@ -230,6 +236,7 @@ fn each_kind_of_wrong_name_is_found() {
         ("make absent", "absent"),
         ("make test PARTS=\"cli absent gates\"", "absent"),
         ("make test PARTS=absent", "absent"),
+        ("make bench PARTS=\"go cli\"", "cli"),
         ("KLOG_ABSENT=1 make test", "KLOG_ABSENT"),
         ("tests/run/absent", "tests/run/absent"),
         ("tests/run/cargo-test --test absent", "absent"),

@@ -1,4 +1,4 @@
-//! klog in turns with other queues and logs that a program may embed: `make peers`, and the end of `make bench-long`.
+//! klog in turns with other queues and logs that a program may embed: `make bench PARTS=peers`, and the end of `make bench PARTS=long`.
 //!
 //! Each piece of work is done by all, round by round, with the same records; the first round is thrown away. Time is that on the
 //! wall: some have threads of their own. Opening, closing and removing is not counted. A peer that is not there, or fails, is said
