@@ -8,7 +8,7 @@
 //!
 //! | Part | Type | Owns |
 //! |---|---|---|
-//! | `dir` | `DirHealth`, `Shared` | What logs share: whether a directory is offline or full, its checkpoint files and journal, events, requests for syncs, and files *spilled* to memory on a full disk |
+//! | `dir` | `DirHealth`, `Shared` | What logs share: whether a directory is offline or full, its checkpoint files and journal, events, requests for syncs, and spilled files |
 //! | `local.rs` | `LocalLog` | The partition directory, configuration, topic id and cached identity; whether the log is open, closed or deleted |
 //! | `published` | `Published` | What readers see: the segment list, log start offset, log end, watermarks, recovery point, truncation counter and recent truncations. The readers that wait for a change |
 //! | `read` | `Reader` | The check that the transaction indexes agree with the segments |
@@ -21,13 +21,25 @@
 //! `load`, `redo`, `salvage` and `validation` keep no state between calls. A log calls up to its manager only through the traits in
 //! `api/link.rs`, with no lock held.
 //!
-//! The table uses these terms of klog:
-//! - The *manager* opens the logs of a set of log directories, like Kafka's `LogManager`. The process that writes a log is its *owner*.
-//!   Another process can open the log *read-only*, and *refreshes* it to see the owner's changes.
-//! - The *journal* of a directory makes one append to several logs atomic. `redo` replays it after a crash.
-//! - A log's *identity* shows whether an offset still refers to the same record (`identity.rs`).
+//! # Terms
+//!
+//! These terms are klog's own, and are used throughout `src/log`.
+//! - The *manager* opens the logs of a set of log directories, like Kafka's `LogManager`. A *store* is klog's API for applications.
+//! - The process that writes a log is its *owner*. Another process can open the log *read-only*, and *refreshes* it to see the owner's
+//!   changes.
+//! - An *atomic write* appends to several logs, all or nothing. It is first written to the *journal*, the write-ahead log of the log
+//!   directory, which `redo` replays after a crash.
+//! - A log's *identity* shows whether an offset still refers to the same record. It consists of the topic id, a random *log id* in
+//!   `klog.properties`, and the *writer history* (`klog.writers`), which records where appends resumed after startup or a truncation.
+//! - The *manifest* is a file that lists the segments which must exist, so that loading notices a lost one.
+//! - A *deferred roll* starts a new segment before the old one is synced. The *roll marker* file tells recovery about such segments.
+//! - A deleted segment is first *retired*: its files are renamed to `.deleted`. A *swap* replaces segments with the cleaner's new ones.
+//! - *Derived* files, such as indexes, can be rebuilt from the records. On a full disk the owner may *spill* them: keep them in memory.
+//! - A log directory keeps a *reserve* of space for the writes that free space. A write's *rank* says how much of it the write may use,
+//!   and an *essential* write may use all. A log's *demand* is the space that is kept free for its maintenance (`api/space.rs`).
 //! - The *key index* finds the latest record of a key.
 //! - To *salvage* a segment is to rewrite it without its corrupt batches.
+//! - A *finding* is a line of the report that loading produces.
 
 mod api;
 mod append_options;
@@ -169,7 +181,6 @@ impl Log {
             Some(_) => load(),
             None => spill::allow(load).inspect_err(|_| fs.discard(&dir)),
         }?;
-        // The segments that loading has renamed to `.deleted`.
         let retired = std::mem::take(&mut loaded.retired);
         let (log, notes) = Self::assemble(place, Some(fs), options, loaded);
         // Computing the last stable offset may read the log. `assemble` cannot report a failure of that read, so it is repeated here.
@@ -285,8 +296,7 @@ impl Log {
             self.flusher.change_interval(&after);
         }
         if before.cleanup_policy != after.cleanup_policy || before.rules != after.rules {
-            // These settings determine the log's *demand*: how much free space it needs for its own maintenance. `lock_frozen` takes the
-            // append lock even while the log is frozen, for example by a move.
+            // The demand depends on these settings. It is updated even while the log is frozen, for example by a move.
             self.writer.lock_frozen().update_demand();
         }
         // An append that waits for space may be possible with the new limits.

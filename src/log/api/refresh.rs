@@ -1,12 +1,7 @@
-//! The methods that refresh a read-only log: they apply what its *owner*, the process that writes it, has changed on disk.
+//! The methods that refresh a read-only log. `read_only/mod.rs` has the refresh itself, and `read_only/watch.rs` explains the [`Versions`]
+//! that let it skip work.
 //!
 //! A refresh is started by the log's manager, by a thread that waits for records, or by a read that has met outdated state.
-//! `read_only/mod.rs` has the refresh itself. Only a read-only log has a `refresher`.
-//!
-//! Where possible the log's files are *watched*: the file system sends notices of changes, which `io/changes.rs` turns into [`Versions`].
-//! These are numbers that change with the entries of the partition directory, with those of the log directory (its `parent`), and with the
-//! content of the watched file. Unchanged versions let a refresh skip work. `AsOf` says whether to check for new notices now, or to use the
-//! result of the last check.
 
 use std::sync::Arc;
 
@@ -25,13 +20,11 @@ impl Log {
         let Some(refresher) = &self.refresher else {
             return Ok(Refreshed::UpToDate);
         };
-        // The refresh records the versions in `before` as applied, so that later refreshes can skip work. That would be wrong for `parent`,
-        // the version of the log directory: the checkpoint files there may have changed since the caller read `stored`. So `parent` is set
-        // to 0, which means unknown.
-        let before = refresher
+        // The checkpoint files may have changed since the caller read `stored`, so the version of their directory is unknown.
+        let versions = refresher
             .versions(AsOf::Now)
             .map(|now| Versions { parent: 0, ..now });
-        refresher.refresh(stored, before, || self.places())
+        refresher.refresh(stored, versions, || self.places())
     }
 
     /// Returns the directories to which the owner may have moved this log, each with its checkpoint entries.
@@ -51,16 +44,16 @@ impl Log {
             return Ok(());
         };
         // The checkpoints need not be read again if no entry of the log directory or the partition directory has changed since the last
-        // complete refresh. `settled` returns the versions at the start of that refresh.
-        let before = refresher.versions(as_of);
-        let are_checkpoints_current = before
-            .zip(refresher.settled())
+        // complete refresh.
+        let versions = refresher.versions(as_of);
+        let are_checkpoints_current = versions
+            .zip(refresher.last_versions())
             .is_some_and(|(now, then)| now.parent == then.parent && now.has_entries_of(&then));
         let stored = match self.owner_dirs() {
             Some(dirs) if !are_checkpoints_current => Some(dirs.stored(self)?),
             _ => None,
         };
-        let refreshed = refresher.refresh(stored.as_ref(), before, || self.places())?;
+        let refreshed = refresher.refresh(stored.as_ref(), versions, || self.places())?;
         if refreshed == Refreshed::Gone {
             self.mark_deleted();
         }
@@ -73,7 +66,6 @@ impl Log {
     /// but not yet the newer record, and the key would seem to be missing.
     pub(crate) fn complete_refresh(&self) -> Result<()> {
         match &self.refresher {
-            // `has_failed` does the waiting.
             Some(refresher) if refresher.has_failed() => self.catch_up_with_owner(),
             _ => Ok(()),
         }
@@ -84,7 +76,7 @@ impl Log {
         self.owner_dirs().is_some()
     }
 
-    /// Returns whether a refresh has found a new `klog.properties`, the log's stored configuration, since the last call.
+    /// Returns whether a refresh has found a new `klog.properties` since the last call.
     pub(crate) fn take_properties_change(&self) -> bool {
         let refresher = self.refresher.as_ref();
         refresher.is_some_and(|refresher| refresher.take_properties_change())
@@ -115,9 +107,9 @@ impl Log {
     /// Signals `bell`, a waiter's wake-up signal, when the file system reports the owner's next change. Returns whether a reported change
     /// already awaits a refresh.
     pub(crate) fn ring_on_change(&self, bell: &Arc<Bell>) -> bool {
-        self.refresher
-            .as_ref()
-            .is_some_and(|refresher| refresher.ring_on_change(bell) && refresher.has_notice())
+        self.refresher.as_ref().is_some_and(|refresher| {
+            refresher.ring_on_change(bell) && refresher.has_pending_change()
+        })
     }
 
     /// Whether a refresh with these checkpoints is known to change nothing, as of the last check for file system notices.
@@ -135,8 +127,7 @@ impl Log {
     /// Starts to watch the files of a read-only log if possible, and returns their versions.
     pub(crate) fn watch_files(&self, as_of: AsOf) -> Option<Versions> {
         let refresher = self.refresher.as_ref()?;
-        // A watch normally starts only after several checks, so that a short inspection creates none. This call skips that delay.
-        refresher.expect_refreshes();
+        refresher.skip_watch_delay();
         refresher.versions(as_of)
     }
 

@@ -1,7 +1,5 @@
 //! Handles invalid bytes that a refresh finds in the active segment of a read-only log.
 //!
-//! A read-only log shows a directory that another process, the *owner*, writes. A *refresh* applies the owner's changes.
-//!
 //! The bytes may be a write in progress, which a later refresh reads again. They are corruption only if the owner is known to have written
 //! past them. The log is then *blocked*: it ends before these bytes, and reports an error there. With `klog.on.corruption=salvage` it
 //! continues after them instead. No file is changed.
@@ -23,7 +21,6 @@ impl Refresher {
     /// Returns the offset below which the owner is known to have flushed records, given that the tail of the log is invalid from
     /// the offset `from` on. A result above `from` means that the tail is corrupt.
     pub(super) fn flushed_below(&self, seen: &Seen, from: Offset) -> Result<Offset> {
-        // `seen.stored` has the log's entries in the owner's checkpoint files, as they were last read.
         let point = seen.stored.recovery_point;
         if point <= from {
             return Ok(point);
@@ -31,7 +28,7 @@ impl Refresher {
         // The recovery point suggests corruption, but it can mislead in two ways:
         // - A truncation may have lowered it since it was read. So read the checkpoint again.
         // - The offsets between `from` and the recovery point may be a gap that a truncation has left, in which no record was ever flushed.
-        //   The writer history (`klog.writers`) records such gaps.
+        //   The writer history records such gaps.
         let fs = self.local.fs();
         let dir = self.local.dir();
         let point = self.recheck_offset(&dir, checkpoint::RECOVERY_POINT_FILE, point)?;
@@ -42,16 +39,14 @@ impl Refresher {
 
     /// Handles the invalid bytes `lost`, which follow the last replayed batch of the active segment. The owner is known to have written the
     /// offsets below `written`. Returns whether the log continues after these bytes.
-    pub(super) fn pass_corruption(
+    pub(super) fn try_skip_corruption(
         &self,
         segment: &Segment,
         mut lost: Corruption,
         written: Offset,
     ) -> Result<bool> {
-        // `is_tail` means that the invalid bytes reach the end of the file.
         if lost.is_tail && lost.offsets.start >= written {
-            // Nothing is known to be written here, so this may be a write in progress. An earlier refresh may have blocked the log because
-            // it used a recovery point from before a truncation, so clear that error.
+            // This may be a write in progress. An earlier refresh may have blocked the log with a recovery point from before a truncation.
             self.published.set_blocked(None);
             return Ok(false);
         }
@@ -63,11 +58,9 @@ impl Refresher {
         );
         let mut again = BatchReader::new(again, lost.offsets.clone(), Consumer::Recovery)
             .with_recovery_point(written);
-        // If the bytes are valid now, the next refresh replays them.
         let Step::Corrupt(_) = again.step()? else {
             return Ok(false);
         };
-        // If no later batch shows where the lost offsets end, derive that from `written` and the header of the corrupt batch.
         lost.offsets.end = known_end(&lost, segment, written);
         if !self.local.shared().corruption().reads_past_corruption {
             // The error names no offset at which a reader could resume, because the log ends here.
@@ -81,7 +74,6 @@ impl Refresher {
         // Exclude preallocated zeros at the end of the file from the range to skip, because the owner's next appends overwrite them.
         let end = lost.offsets.end;
         let lost = lost.without_zeros(segment.file(), end)?;
-        // The corrupt bytes may have held transaction markers. A single marker can sometimes be restored from its CRC.
         let markers = LostMarkers::of(segment, &lost)?;
         let mut writer = self.writer.lock();
         let markers = match markers {
@@ -89,7 +81,6 @@ impl Refresher {
             LostMarkers::Restored(marker) => vec![marker],
             // Abort the open transactions in memory, so that a producer's next COMMIT does not commit their records.
             LostMarkers::Unknown => open_txns(writer.producers())
-                // `false` builds an ABORT marker.
                 .map(|txn| end_marker(&txn, false, lost.offsets.start))
                 .collect::<Result<_>>()?,
         };

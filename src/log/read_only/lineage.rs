@@ -1,14 +1,13 @@
 //! Answers two questions for a read-only log: is a directory still the same log, and from which offset were its records replaced?
 //!
-//! The *owner* is the process that writes the directory, and a *refresh* applies its changes. *Known* means: as of the last refresh.
+//! *Known* means: as of the last refresh.
 //!
 //! After a truncation or a crash, the owner reuses offsets for new records. A Kafka broker reveals that through a new leader epoch. klog
-//! reveals it in the *writer history* (`klog.writers`): whenever appends resume after startup or a truncation, they get a new random
-//! *writer* id, which is stored with its first offset. So if an offset has a different writer than before, its record was replaced.
+//! reveals it in the writer history: if an offset has a different writer than before, its record was replaced.
 //!
 //! **Is it the same log?** This is asked after a move or a restore. The first rule that applies decides. If no directory matches, the log
 //! is treated as deleted.
-//! 1. If both sides have a topic id or a *log id* (a random id in `klog.properties`), the ids must be equal.
+//! 1. If both sides have a topic id or a log id, the ids must be equal.
 //! 2. If the known log ends at offset 0, it matches any directory, unless it has a log id.
 //! 3. If a writer history is known, the directory's history must contain its last writer.
 //! 4. Otherwise neither side may have a log id, and the directory must have a `klog.properties`.
@@ -116,9 +115,7 @@ impl Writers {
         end: Offset,
     ) -> Result<bool> {
         let found = Self::read(fs, dir)?.history;
-        // It is the same log if its history has the last writer that is known here.
         if !self.is_empty() {
-            // The writer of the highest possible offset is the last one.
             let last_writer = self.history.writer_of(Offset::MAX);
             return Ok(found.start_of(last_writer).is_some());
         }
@@ -160,8 +157,7 @@ impl Refresher {
         }
     }
 
-    /// Updates the known writer history in `seen`, the state of the last refresh. Returns false, without a change, if known offsets were
-    /// reused.
+    /// Updates the known writer history. Returns false, without a change, if known offsets were reused.
     pub(super) fn refresh_writers(&self, seen: &mut Seen) -> Result<bool> {
         let fs = self.local.fs();
         let dir = self.local.dir();
@@ -186,9 +182,8 @@ impl Refresher {
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<bool> {
         // Before the owner reuses offsets, it replaces the writer history or the leader epoch checkpoint, which changes the entries of the
-        // directory. So no offset was reused if inotify has reported no such change since the last refresh. `settled()` returns the inotify
-        // state at that refresh (`watch.rs`).
-        if self.has_entries_of(self.settled()) {
+        // directory.
+        if self.has_same_entries(self.last_versions()) {
             return Ok(false);
         }
         let fs = self.local.fs();
@@ -197,12 +192,9 @@ impl Refresher {
             FileVersion::of(fs, &dir.join(writer_history::FILE))?,
             FileVersion::of(fs, &dir.join(epoch_checkpoint::FILE))?,
         ];
-        // The base offset of the active segment.
-        let base = self.published.ends().0.segment_base;
-        // The identity of the file that has the active segment's name now.
-        let active = FileVersion::of(fs, &path_of(&dir, base, SegmentFileKind::Log))?.0;
-        // An earlier call has examined exactly these files, and has found no reused offset.
-        if *self.last_clean_check.lock() == Some((versions, active)) {
+        let active_base = self.published.ends().0.segment_base;
+        let active_file = FileVersion::of(fs, &path_of(&dir, active_base, SegmentFileKind::Log))?.0;
+        if *self.last_clean_check.lock() == Some((versions, active_file)) {
             return Ok(false);
         }
         let _order = Held::enter(Level::Flush);
@@ -219,19 +211,24 @@ impl Refresher {
         // A Kafka broker writes no history. It reveals reuse by a new leader epoch that starts below the known log end offset.
         let lines = self.read_file(epoch_checkpoint::FILE, epoch_checkpoint::parse)?;
         let stored = EpochCache::from_lines(&lines.unwrap_or_default());
-        if first_of_newer_epoch(self.writer.lock().epochs(), &stored).is_some_and(|at| at < end) {
+        if start_of_newer_epoch(self.writer.lock().epochs(), &stored).is_some_and(|at| at < end) {
             return Ok(true);
         }
         // The owner may have truncated the log, appended to it, and then restored a backup. The restored history shows no truncation, but
         // the files that are open here have the new records. A restore creates new files, so check whether the active segment's name now
         // belongs to another file.
-        if seen.listing.log(base).is_some_and(|known| known != active) {
+        if seen
+            .listing
+            .log(active_base)
+            .is_some_and(|known| known != active_file)
+        {
             if self.stat_dir(&seen)?.is_none() {
-                // The directory is gone. If `find` locates the log elsewhere, it has moved, and counts as overwritten so that it is
-                // refreshed. Otherwise it was deleted, and its open files stay readable unless they were truncated. The flag keeps later
-                // searches from taking a restored copy for this log.
-                seen.was_read_deleted = self.find(&seen, places)?.is_none();
-                return Ok(!seen.was_read_deleted || self.was_truncated_before_deletion(&seen)?);
+                // A log that has moved counts as overwritten, so that it is refreshed. The open files of a deleted log stay readable,
+                // unless they were truncated.
+                seen.was_read_after_deletion = self.find(&seen, places)?.is_none();
+                return Ok(
+                    !seen.was_read_after_deletion || self.was_truncated_before_deletion(&seen)?
+                );
             }
             // The directory is still there. A segment file that is merely missing was deleted, and stays readable. Another file under a
             // known segment's name may come from a restore.
@@ -239,7 +236,7 @@ impl Refresher {
                 return Ok(true);
             }
         }
-        *self.last_clean_check.lock() = Some((versions, active));
+        *self.last_clean_check.lock() = Some((versions, active_file));
         Ok(false)
     }
 
@@ -265,7 +262,6 @@ impl Refresher {
         let end = self.published.end_offset();
         let known = self.writer.lock().epochs().clone();
         let epochs = loaded.epochs.cache();
-        // Whether a different batch now has the offsets of the last known batch.
         let is_replaced = match &seen.last {
             Some(last) => is_replaced_in(&loaded.segments, &last.header)?,
             None => false,
@@ -273,9 +269,9 @@ impl Refresher {
         // If the last known batch was replaced or the log has become shorter, records are certainly gone, and any differing epoch shows
         // where. Otherwise only an epoch that is newer than all known ones is evidence of a truncation.
         let by_epoch = if is_replaced || loaded.end < end {
-            first_of_other_epoch(&known, epochs)
+            first_epoch_mismatch(&known, epochs)
         } else {
-            first_of_newer_epoch(&known, epochs)
+            start_of_newer_epoch(&known, epochs)
         };
         let by_writer = seen.writers.first_reused(writers, end);
         let reused = by_writer.into_iter().chain(by_epoch).filter(|at| *at < end);
@@ -301,13 +297,13 @@ impl Refresher {
     }
 
     /// Whether the stored cleanup policy includes compaction.
-    fn stores_compaction(&self) -> Result<bool> {
+    fn is_stored_policy_compact(&self) -> Result<bool> {
         let stored = self.read_file(log_properties::FILE, log_properties::parse)?;
-        let topic = stored.and_then(|properties| properties.topic);
-        Ok(topic.is_some_and(|topic| {
-            let policy = topic.settings.overrides.get("cleanup.policy");
-            policy.is_some_and(|policy| policy.contains("compact"))
-        }))
+        let Some(topic) = stored.and_then(|properties| properties.topic) else {
+            return Ok(false);
+        };
+        let policy = topic.settings.overrides.get("cleanup.policy");
+        Ok(policy.is_some_and(|policy| policy.contains("compact")))
     }
 
     /// Returns the start of the offset gap that ends at `reused`, or `reused` if there is no gap.
@@ -318,31 +314,31 @@ impl Refresher {
     fn start_of_gap(&self, seen: &Seen, loaded: &Loaded, reused: Offset) -> Result<Offset> {
         // Also check the stored cleanup policy, because the manager applies a new one only after this refresh.
         let may_be_compacted =
-            self.local.config().cleanup_policy.compact || self.stores_compaction()?;
+            self.local.config().cleanup_policy.compact || self.is_stored_policy_compact()?;
         // In a compacted log, a gap may come from compaction, so it proves nothing. A gap below the log start offset holds no readable
         // records.
         if may_be_compacted || reused <= loaded.log_start {
             return Ok(reused);
         }
-        let before = last_batch_below(&loaded.segments, reused)?;
-        // The gap starts after the last remaining batch.
-        let gap = before.map_or(Offset::ZERO, |(_, batch)| batch.header.last_offset.next());
+        let last_kept = last_batch_below(&loaded.segments, reused)?;
+        let gap_start =
+            last_kept.map_or(Offset::ZERO, |(_, batch)| batch.header.last_offset.next());
         // The old writer of `reused` wrote nothing below its first offset. Any part of the gap below that offset comes from an earlier
         // truncation, and is excluded.
         let lowest = seen.writers.history.start_of_writer(reused);
-        Ok(gap.max(lowest).max(loaded.log_start).min(reused))
+        Ok(gap_start.max(lowest).max(loaded.log_start).min(reused))
     }
 }
 
 /// Returns the start offset of the first epoch in `now` that is newer than all `known` epochs.
-fn first_of_newer_epoch(known: &EpochCache, now: &EpochCache) -> Option<Offset> {
+fn start_of_newer_epoch(known: &EpochCache, now: &EpochCache) -> Option<Offset> {
     let latest = known.latest()?;
     let newer = now.entries().iter().find(|entry| entry.epoch > latest);
     newer.map(|entry| entry.start_offset)
 }
 
 /// Returns the first offset that has a different leader epoch in the two caches.
-fn first_of_other_epoch(known: &EpochCache, now: &EpochCache) -> Option<Offset> {
+fn first_epoch_mismatch(known: &EpochCache, now: &EpochCache) -> Option<Offset> {
     let entries = known.entries().iter().chain(now.entries());
     let differs = |at: &Offset| {
         let epochs = known.epoch_for_offset(*at).zip(now.epoch_for_offset(*at));
@@ -383,7 +379,6 @@ fn last_batch_below(
     offset: Offset,
 ) -> Result<Option<(BatchScan, Scanned)>> {
     for segment in segments.iter().rev().filter(|s| s.base_offset() < offset) {
-        // Start the scan at the last index entry below `offset`.
         let entry = segment.with_indexes(|indexes| indexes.floor_offset(offset + -1))?;
         let bytes = entry.map_or(0, |entry| u64::from(entry.position))..segment.size_bytes();
         let mut scan = BatchScan::headers(Arc::clone(segment.file()), bytes);

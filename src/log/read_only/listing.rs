@@ -1,8 +1,7 @@
-//! Lists the segment files of a log that another process (the *owner*) changes, and compares two listings.
+//! Lists the segment files of a log that its owner is changing, and compares two listings.
 //!
-//! Listing a directory is not atomic: it may miss a file that is being renamed, or mix files from before and after a *swap*, in
-//! which the cleaner replaces segments by way of `.swap` files. A listing is therefore used only once a second one agrees on all closed
-//! segments, which the owner rarely changes.
+//! Listing a directory is not atomic: it may miss a file that is being renamed, or mix files from before and after a swap. A listing is
+//! therefore used only once a second one agrees on all closed segments, which the owner rarely changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -24,7 +23,7 @@ const LISTINGS_MAX: usize = 10;
 pub(super) struct Listing {
     /// The identity of each `.log` file.
     logs: BTreeMap<Offset, FileIdentity>,
-    /// The identity of each `.log.swap` file, which tells one swap from the next.
+    /// The identity of each `.log.swap` file, which distinguishes one swap from the next.
     swaps: BTreeMap<Offset, FileIdentity>,
     /// The `.log` and index files that are in use, and the `.swap` files that are about to be.
     files: BTreeSet<SegmentFile>,
@@ -42,18 +41,17 @@ pub(super) enum Difference {
 }
 
 impl Listing {
-    /// Lists a directory once. Returns `None` if a file was deleted meanwhile. For `watch` and `known`, see [`Self::settled`].
-    fn take(
+    /// Lists a directory once. Returns `None` if a file was deleted meanwhile. For `watch` and `known`, see [`Self::read_stable`].
+    fn read_once(
         fs: &dyn FileSystem,
         dir: &Path,
         watch: Option<&DirWatch>,
         known: &mut BTreeMap<Offset, FileIdentity>,
     ) -> Result<Option<Self>> {
-        let mut taken = Self::default();
+        let mut listing = Self::default();
         let files = list_segment_files(fs, dir)?;
         // Forget the cached identities of the files that inotify has reported, or all of them if any file may have changed.
         match watch.and_then(DirWatch::take_names) {
-            // The names that were created, removed or renamed since the last listing.
             Some(names) => {
                 for file in names.iter().filter_map(|name| SegmentFile::parse(name)) {
                     known.remove(&file.offset);
@@ -68,34 +66,32 @@ impl Listing {
             }
             if file.kind == SegmentFileKind::Log {
                 let is_live = file.state == FileState::Live;
-                let identity = match known.get(&file.offset).filter(|_| is_live) {
-                    Some(identity) => *identity,
-                    None => match fs.stat(&dir.join(file.name())) {
+                let identity = match known.get(&file.offset) {
+                    Some(identity) if is_live => *identity,
+                    _ => match fs.stat(&dir.join(file.name())) {
                         Err(e) if e.is_not_found() => return Ok(None),
                         stat => stat?.identity,
                     },
                 };
-                let identities = if is_live {
-                    &mut taken.logs
+                if is_live {
+                    listing.logs.insert(file.offset, identity);
                 } else {
-                    &mut taken.swaps
-                };
-                identities.insert(file.offset, identity);
+                    listing.swaps.insert(file.offset, identity);
+                }
             }
-            taken.files.insert(file);
+            listing.files.insert(file);
         }
         // Without a watch, nothing would report that a cached identity is stale, so none is cached.
         if watch.is_some() {
-            known.clone_from(&taken.logs);
+            known.clone_from(&listing.logs);
         }
-        Ok(Some(taken))
+        Ok(Some(listing))
     }
 
     /// Lists a directory until two listings in a row agree on the closed segments. Returns `None` if those keep changing.
     ///
-    /// `known` caches the identities of `.log` files. `watch` reports the names of changed files through inotify. A cached file needs no
-    /// `stat` unless its name was reported.
-    pub(super) fn settled(
+    /// `known` caches the identities of `.log` files. A cached file needs no `stat` unless `watch` has reported its name.
+    pub(super) fn read_stable(
         fs: &dyn FileSystem,
         dir: &Path,
         watch: Option<&DirWatch>,
@@ -103,9 +99,8 @@ impl Listing {
     ) -> Result<Option<Self>> {
         let mut before: Option<Self> = None;
         for _ in 0..LISTINGS_MAX {
-            let now = Self::take(fs, dir, watch, known)?;
+            let now = Self::read_once(fs, dir, watch, known)?;
             if let (Some(before), Some(now)) = (&before, &now) {
-                // The last segment is the active one.
                 let active = before.logs.keys().next_back().copied();
                 if before.agrees_below(now, active.unwrap_or(Offset::MAX)) {
                     return Ok(Some(now.clone()));
@@ -123,7 +118,7 @@ impl Listing {
     }
 
     /// Whether the closed segments that are missing from the later listing `now` were really deleted, and are not just being renamed.
-    pub(super) fn are_gone_since(
+    pub(super) fn confirms_deletions(
         &self,
         now: &Self,
         active: Offset,
@@ -203,7 +198,7 @@ impl Listing {
     }
 
     /// Whether a swap is in progress.
-    pub(super) fn is_replacing(&self) -> bool {
+    pub(super) fn has_swap_files(&self) -> bool {
         self.files.iter().any(|file| file.state == FileState::Swap)
     }
 
@@ -224,7 +219,7 @@ impl Listing {
             Difference::Unknown
         } else if self.agrees_below(now, active) {
             Difference::Unchanged
-        } else if self.is_replacing() || now.is_replacing() {
+        } else if self.has_swap_files() || now.has_swap_files() {
             Difference::Unknown
         } else {
             Difference::Changed

@@ -1,4 +1,4 @@
-//! Refreshes a read-only log, whose directory another process (the *owner*) may be writing.
+//! Refreshes a read-only log, whose directory its owner may be writing.
 //!
 //! A read-only log writes nothing and does not lock the directory. It is loaded on an overlay file system, which keeps changes in
 //! memory, so it shows what recovery would leave.
@@ -8,8 +8,7 @@
 //! ([`reload`]), and its cursors learn which records were removed ([`lineage`]).
 //!
 //! Two things reveal changes:
-//! - The *writer history* (`klog.writers`) gets an entry when the owner resumes appending after startup or a truncation, so it shows reused
-//!   offsets.
+//! - The writer history shows reused offsets.
 //! - The *watch* ([`watch`]) turns inotify events into version numbers: one for the entries of the partition directory, one for those of
 //!   its parent, which holds the checkpoint files, and one for the content of the active segment.
 //!
@@ -89,18 +88,15 @@ pub enum Refreshed {
 /// Refreshes a read-only log.
 #[derive(Debug)]
 pub(super) struct Refresher {
-    /// The log's directory, file system and configuration.
     local: Arc<LocalLog>,
-    /// The segments and offsets that readers see.
     published: Arc<Published>,
     /// The state behind the append lock. Here it writes nothing, and only mirrors what the owner has written.
     writer: Arc<Writer>,
     producer_expiration_ms: i64,
     /// Held during a refresh. In the lock order it takes the place of the flush lock.
     seen: Mutex<Seen>,
-    /// What `is_overwritten` (`lineage.rs`) saw when it last found that no offset was reused: the versions of the writer history file and
-    /// the leader epoch checkpoint, and the identity of the file with the active segment's name. While these are the same, it need not read
-    /// the files again. No other lock is taken while this one is held.
+    /// What `is_overwritten` saw when it last found no reused offset: the versions of the writer history and the leader epoch checkpoint,
+    /// and the identity of the file with the active segment's name. No other lock is taken while this one is held.
     last_clean_check: Mutex<Option<([FileVersion; 2], FileIdentity)>>,
     /// Whether `klog.properties`, which has the log's id and topic settings, may have changed since the manager read it.
     has_new_properties: AtomicBool,
@@ -113,15 +109,12 @@ pub(super) struct Refresher {
 pub(super) struct Seen {
     /// The identity of the partition directory.
     dir: FileIdentity,
-    /// The random id in `klog.properties`, which distinguishes this log from a re-created one with the same name.
     log_id: Option<Uuid>,
     /// The version of `klog.properties`.
     properties: FileVersion,
-    /// The writer history.
     writers: Writers,
     /// When the directory was listed. `Listed::NEVER` makes the next attempt list it again.
     listed: Listed,
-    /// The segment files.
     listing: Listing,
     /// The identities of the `.log` files for which the watch has reported no change since their last `stat`.
     identities: BTreeMap<Offset, FileIdentity>,
@@ -134,10 +127,10 @@ pub(super) struct Seen {
     /// Whether the log has not been refreshed since it was loaded. It may lack changes that the owner made during loading.
     is_new: bool,
     /// Whether the checkpointed log start offset has decreased, which a truncation can cause.
-    has_start_fallen: bool,
+    is_start_lowered: bool,
     /// Whether a cursor has read the log after its deletion. No writer history covers those records, so a restored copy must be
     /// treated as a different log.
-    was_read_deleted: bool,
+    was_read_after_deletion: bool,
     /// The last known batch of the active segment. If the file has a different header there now, the log was truncated.
     last: Option<Scanned>,
     /// The checkpointed offsets.
@@ -167,11 +160,14 @@ impl Listed {
     };
 
     /// Returns the state after one more listing, which starts at the monotonic time `now`.
-    fn again_at(before: Option<Self>, modified: TimestampMs, now: TimestampMs) -> Self {
-        let before = before.filter(|before| before.modified == modified);
+    fn relisted(self, modified: TimestampMs, now: TimestampMs) -> Self {
         Self {
             modified,
-            first: before.map_or(now, |before| before.first),
+            first: if self.modified == modified {
+                self.first
+            } else {
+                now
+            },
             last: now,
             wall: SystemClock.now(),
         }
@@ -230,8 +226,8 @@ pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
         overlay: load.overlay,
         outcome: Some(Refreshed::UpToDate),
         is_new: true,
-        has_start_fallen: false,
-        was_read_deleted: false,
+        is_start_lowered: false,
+        was_read_after_deletion: false,
         last: load.last,
         stored: Stored {
             recovery_point: options.recovery_point,
@@ -268,15 +264,13 @@ impl Refresher {
     /// Applies the owner's changes since the last refresh. `stored` has the owner's checkpoints, if the caller has read them again. If the
     /// log's directory has disappeared, the log is searched for in `places`.
     ///
-    /// `before` has the versions that the watch reported before this refresh, or is `None` without a watch. A complete refresh records
-    /// them, so that the next one can see what has changed since.
-    ///
-    /// `before.parent` is the version of the directory with the checkpoint files. Recording it claims that the checkpoints of that version
-    /// were applied. That is true only if the caller has read `stored` after the versions. Otherwise the caller sets it to 0 (unknown).
+    /// `versions` is what the watch reported before this call. A complete refresh records it, so that the next one can see what has
+    /// changed since. Recording `versions.parent` claims that the checkpoints of that version were applied, so the caller must set it to 0
+    /// (unknown) unless it has read `stored` after the versions.
     pub(super) fn refresh(
         &self,
         stored: Option<&Stored>,
-        mut before: Option<Versions>,
+        mut versions: Option<Versions>,
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<Refreshed> {
         let _order = Held::enter(Level::Flush);
@@ -284,46 +278,54 @@ impl Refresher {
         if seen.outcome == Some(Refreshed::Gone) {
             return Ok(Refreshed::Gone);
         }
-        // The versions at the start of the last refresh, if that was complete.
-        let settled = self.settled();
-        let end = self.published.end_offset();
-        // This call cannot vouch for `before.parent` if that is unknown, or if no checkpoints were read. The version from the last refresh
-        // is then still right, provided that the checkpointed values have not changed. Otherwise record 0 (unknown).
-        if let Some(before) = &mut before
-            && (before.parent == 0 || stored.is_none())
+        let last_versions = self.last_versions();
+        let old_end = self.published.end_offset();
+        if let Some(versions) = &mut versions
+            && (versions.parent == 0 || stored.is_none())
         {
-            before.parent = match settled {
-                Some(then) if stored.is_none_or(|stored| *stored == seen.stored) => then.parent,
+            // This call cannot vouch for the version of the checkpoints. The last one stays valid while their values are the same.
+            let has_same_checkpoints = stored.is_none_or(|stored| *stored == seen.stored);
+            versions.parent = match last_versions {
+                Some(last) if has_same_checkpoints => last.parent,
                 _ => 0,
             };
         }
-        seen.has_start_fallen |= stored.is_some_and(|now| now.log_start < seen.stored.log_start);
-        seen.stored = stored.copied().unwrap_or(seen.stored);
-        seen.outcome = None;
-        // If no file was created, deleted or renamed since the last refresh, try the fast path first.
-        let is_complete = match before.zip(settled) {
-            Some((now, then)) if now.has_entries_of(&then) => match self.refresh_tail(seen, now) {
-                // The fast path was not enough, or a file changed while it ran.
-                Ok(false) => self.refresh_all(seen, places),
-                Err(e) if e.is_changed_meanwhile() => self.refresh_all(seen, places),
-                outcome => outcome,
-            },
-            versions => {
-                // There are no versions to compare, they have expired (`watch.rs`), or the entries have changed. In the last case, list the
-                // directory whatever its modification time says.
-                if versions.is_some_and(|(now, then)| now.entries != then.entries) {
-                    seen.listed = Listed::NEVER;
-                }
-                self.refresh_all(seen, places)
-            }
-        };
-        if !matches!(is_complete, Ok(true)) {
-            before = None;
+        if let Some(stored) = stored {
+            seen.is_start_lowered |= stored.log_start < seen.stored.log_start;
+            seen.stored = *stored;
         }
-        // Record the versions only after a complete refresh, and schedule the next poll.
-        self.settle(seen, before, self.published.end_offset() > end);
+        seen.outcome = None;
+        let is_complete = self.apply_changes(seen, versions, last_versions, places);
+        if !matches!(is_complete, Ok(true)) {
+            versions = None;
+        }
+        let has_grown = self.published.end_offset() > old_end;
+        self.record_refresh(seen, versions, has_grown);
         is_complete?;
         Ok(*seen.outcome.get_or_insert(Refreshed::UpToDate))
+    }
+
+    /// Tries the fast path if the watch allows it, and otherwise runs a full refresh. Returns whether the log is up to date.
+    fn apply_changes(
+        &self,
+        seen: &mut Seen,
+        versions: Option<Versions>,
+        last_versions: Option<Versions>,
+        places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
+    ) -> Result<bool> {
+        if let (Some(now), Some(last)) = (versions, last_versions) {
+            if now.has_entries_of(&last) {
+                match self.refresh_tail(seen, now) {
+                    Ok(true) => return Ok(true),
+                    Err(e) if !e.is_changed_meanwhile() => return Err(e),
+                    _ => {}
+                }
+            } else if now.entries != last.entries {
+                // An event overrules the directory's modification time.
+                seen.listed = Listed::NEVER;
+            }
+        }
+        self.refresh_all(seen, places)
     }
 
     /// The fast path of a refresh, for a directory whose entries were unchanged at `before`: replays only the appended batches.
@@ -331,7 +333,7 @@ impl Refresher {
     fn refresh_tail(&self, seen: &mut Seen, before: Versions) -> Result<bool> {
         let end = self.published.end_offset();
         // Either is a sign of a truncation, which only a full refresh handles.
-        if seen.has_start_fallen || self.was_truncated(seen.last.as_ref())? {
+        if seen.is_start_lowered || self.was_truncated(seen.last.as_ref())? {
             return Ok(false);
         }
         if self.replay(seen)? != Progress::AtEnd {
@@ -339,7 +341,7 @@ impl Refresher {
         }
         // New batches may come from an owner that has just restarted or truncated. Such an owner replaces `klog.writers` before it appends,
         // which changes the directory's entries. So check them again.
-        if self.published.end_offset() != end && !self.has_entries_of(Some(before)) {
+        if self.published.end_offset() != end && !self.has_same_entries(Some(before)) {
             return Ok(false);
         }
         self.apply_checkpoints(seen)?;
@@ -372,8 +374,8 @@ impl Refresher {
                     return Ok(false);
                 }
                 Ok(Attempt::Reload(valid_below)) => self.reload(seen, valid_below, None),
-                // `Attempt::Again`, or an error.
-                other => other.map(drop),
+                Ok(Attempt::Again) => Ok(()),
+                Err(e) => Err(e),
             };
             match step {
                 Ok(()) => {
@@ -408,24 +410,23 @@ impl Refresher {
     /// Returns the metadata of the log's directory, or `None` if the directory was deleted or replaced.
     fn stat_dir(&self, seen: &Seen) -> Result<Option<Stat>> {
         match self.local.fs().stat(&self.local.dir()) {
-            Ok(stat) => Ok(Some(stat).filter(|stat| stat.identity == seen.dir)),
+            Ok(stat) => Ok((stat.identity == seen.dir).then_some(stat)),
             Err(e) if e.is_not_found() => Ok(None),
             Err(e) => Err(e),
         }
     }
 
     /// One attempt of a full refresh: lists the directory if it may have changed, checks for a truncation, and replays new batches.
-    /// `is_first` says whether this is the first attempt of the refresh.
-    fn refresh_once(&self, seen: &mut Seen, dir: &Stat, is_first: bool) -> Result<Attempt> {
-        let mut is_relisted = false;
+    fn refresh_once(&self, seen: &mut Seen, dir: &Stat, is_first_attempt: bool) -> Result<Attempt> {
+        let mut has_new_listing = false;
         let watch = self.watch();
         // Having a watch is taken to mean that the file system is local.
         if !seen.listed.is_current(dir.modified, watch.is_some()) {
-            let listed = Listed::again_at(Some(seen.listed), dir.modified, SystemClock.monotonic());
+            let listed = seen.listed.relisted(dir.modified, SystemClock.monotonic());
             if !self.refresh_ids(seen)? {
                 return Ok(Attempt::Gone);
             }
-            let Some(listing) = Listing::settled(
+            let Some(listing) = Listing::read_stable(
                 self.local.fs(),
                 &self.local.dir(),
                 watch.as_deref(),
@@ -435,29 +436,25 @@ impl Refresher {
                 return Ok(Attempt::Again);
             };
             // The active segment may exist only in memory: if loading finds the log start offset beyond the last batch, it rolls on the
-            // overlay, while the owner keeps its old segment.
+            // overlay, while the owner keeps its old segment. Only a reload can then apply the owner's changes. With an unchanged listing
+            // only the first attempt reloads, or the refresh would never finish.
             let active = self.published.ends().0.segment_base;
-            // Such a segment is not in the listing, and has no file in which the owner's changes would show. Only a reload can apply them.
-            // So reload in two cases:
-            // - The listing has changed.
-            // - It has not, this is the first attempt, and the cleaner is not in the middle of a swap. Later attempts do not reload, or the
-            //   refresh would never finish.
-            if seen.listing.log(active).is_none()
-                && (listing != seen.listing || is_first && !listing.is_replacing())
-            {
-                return Ok(Attempt::Reload(Offset::ZERO));
+            if seen.listing.log(active).is_none() {
+                let reloads_anyway = is_first_attempt && !listing.has_swap_files();
+                if reloads_anyway || listing != seen.listing {
+                    return Ok(Attempt::Reload(Offset::ZERO));
+                }
             }
             if let Some(next) = self.apply_listing(seen, &listing)? {
                 return Ok(next);
             }
             seen.listed = listed;
             seen.listing = listing;
-            is_relisted = true;
+            has_new_listing = true;
         }
-        // There are three signs of a truncation: deleted records are readable again, the active segment has lost known batches, or the
-        // writer history shows reused offsets. `refresh_writers` comes last because it also updates the known history, and a reload needs
+        // Each of these is a sign of a truncation. `refresh_writers` comes last because it updates the known history, and a reload needs
         // the one from before the truncation to find the removed records.
-        if self.starts_earlier(seen)
+        if self.has_undeleted_records(seen)
             || self.was_truncated(seen.last.as_ref())?
             || !self.refresh_writers(seen)?
         {
@@ -470,21 +467,18 @@ impl Refresher {
             return Ok(Attempt::Reload(Offset::ZERO));
         }
         // The owner replaces the leader epoch checkpoint as a whole, which changes the directory. So it is read only after a new listing.
-        if is_relisted
-            && let Some(lines) = self.read_file(epoch_checkpoint::FILE, epoch_checkpoint::parse)?
-        {
-            let epochs = EpochCache::from_lines(&lines);
-            self.writer
-                .lock()
-                .mirror_epochs(epochs, seen.stored.log_start);
-        }
-        if is_relisted {
-            // Close the files that the overlay still holds open for segments that are no longer in use.
+        if has_new_listing {
+            if let Some(lines) = self.read_file(epoch_checkpoint::FILE, epoch_checkpoint::parse)? {
+                let epochs = EpochCache::from_lines(&lines);
+                self.writer
+                    .lock()
+                    .mirror_epochs(epochs, seen.stored.log_start);
+            }
             self.release_unused(seen);
         }
         self.apply_checkpoints(seen)?;
         seen.is_new = false;
-        seen.has_start_fallen = false;
+        seen.is_start_lowered = false;
         Ok(match progress {
             Progress::AtEnd => Attempt::Done,
             // More segments may follow the listed ones, so list the directory again.
@@ -492,7 +486,6 @@ impl Refresher {
                 seen.listed = Listed::NEVER;
                 Attempt::Again
             }
-            // The new data does not continue the known log.
             Progress::Diverged => Attempt::Reload(Offset::ZERO),
         })
     }
@@ -504,24 +497,23 @@ impl Refresher {
         let has_earlier_segment = first(now).is_some() && first(now) < first(&seen.listing);
         // An earlier first segment means that a restore has brought deleted segments back. The exception is an old listing that was taken
         // during a swap, when the first segment may have had no `.log` file.
-        if has_earlier_segment && !seen.listing.is_replacing() {
+        if has_earlier_segment && !seen.listing.has_swap_files() {
+            return Ok(Some(Attempt::Reload(Offset::ZERO)));
+        }
+        if seen.listing.log(active) != now.log(active) {
+            // A replaced active segment puts the whole log in doubt.
             return Ok(Some(Attempt::Reload(Offset::ZERO)));
         }
         let difference = seen.listing.difference(now, active);
-        // `Unknown` has two causes, and both need a reload. The first is a replaced active segment, which puts the whole log in doubt.
-        let is_unknown = difference == Difference::Unknown;
-        if is_unknown && seen.listing.log(active) != now.log(active) {
-            return Ok(Some(Attempt::Reload(Offset::ZERO)));
-        }
         // List again if a segment that seems deleted is only being renamed.
         if !seen
             .listing
-            .are_gone_since(now, active, self.local.fs(), &self.local.dir())?
+            .confirms_deletions(now, active, self.local.fs(), &self.local.dir())?
         {
             return Ok(Some(Attempt::Again));
         }
-        // The second cause is a swap by the cleaner. It changes only closed segments, and those need no recovery.
-        if is_unknown {
+        // The active segment is the same, so this is a swap. It changes only closed segments, and those need no recovery.
+        if difference == Difference::Unknown {
             return Ok(Some(Attempt::Reload(active)));
         }
         // Loading decides what a loss means.
@@ -532,7 +524,7 @@ impl Refresher {
         // Even if the listing is unchanged, it can differ from the segments in memory: loading may have completed an interrupted swap on
         // the overlay only. So compare the two as well, unless the `.swap` files are still there.
         let is_same = difference == Difference::Unchanged
-            && (now.is_replacing() || now.has_bases(&self.published.segments(), active));
+            && (now.has_swap_files() || now.has_bases(&self.published.segments(), active));
         // If a new closed segment lacks valid indexes, reload the log, which rebuilds them in memory.
         if !is_same && !self.refresh_closed(seen, now, active)? {
             return Ok(Some(Attempt::Reload(active)));
@@ -595,15 +587,14 @@ impl Refresher {
             return Ok(offset);
         };
         let now = entries.get(self.local.partition()).copied();
-        // A missing entry means 0.
         Ok(now.unwrap_or_default().clamp(Offset::ZERO, offset))
     }
 
     /// Whether records below the known log start offset have become readable again: the checkpointed offset has fallen below it, and a
     /// segment still holds such records. The state of their transactions can be rebuilt only by loading the log again.
-    fn starts_earlier(&self, seen: &Seen) -> bool {
+    fn has_undeleted_records(&self, seen: &Seen) -> bool {
         let start = self.published.start_offset();
-        seen.has_start_fallen
+        seen.is_start_lowered
             && seen.stored.log_start < start
             && (self.published.segments().first()).is_some_and(|first| first.base_offset() < start)
     }
@@ -625,10 +616,8 @@ impl Refresher {
             closed.push(segment);
         }
         // Raise the log start offset before removing segments, so that a reader finds their records deleted instead of seeing a gap.
-        if let Some(first) = closed
-            .first()
-            .or(list.iter().find(|s| s.base_offset() >= active))
-        {
+        let first_open = list.iter().find(|s| s.base_offset() >= active);
+        if let Some(first) = closed.first().or(first_open) {
             self.writer.lock().raise_start(first.base_offset());
         }
         self.published
@@ -680,8 +669,7 @@ impl Refresher {
             .first()
             .map_or(end, |s| s.base_offset());
         let start = stored.log_start.min(end).max(first);
-        // `mirror_start` can also lower the log start offset, which only the first refresh after loading may do. `raise_start` never lowers
-        // it.
+        // Only the first refresh after loading may lower the log start offset.
         if seen.is_new {
             self.published.mirror_start(start);
         }
@@ -693,7 +681,6 @@ impl Refresher {
             Some(offset) if self.published.is_watermark_manual() => {
                 writer.set_high_watermark(offset);
             }
-            // The high watermark follows the log end offset, or has no checkpoint. Publish the present state to readers.
             _ => writer.publish(),
         }
         Ok(())
@@ -718,9 +705,13 @@ mod tests {
     #[test]
     fn a_modification_time_is_trusted_only_after_a_second_listing_one_tick_later() {
         // Lists a directory with the modification time `modified` at the monotonic time `now`, both in ms. The tick is 2000 ms.
-        let at = |before, modified, now| {
+        let at = |before: Option<Listed>, modified, now| {
             let modified = TimestampMs(modified);
-            Some(Listed::again_at(before, modified, TimestampMs(now)))
+            Some(
+                before
+                    .unwrap_or(Listed::NEVER)
+                    .relisted(modified, TimestampMs(now)),
+            )
         };
         let is_current = |listed: Option<Listed>, modified| {
             listed.is_some_and(|listed| listed.is_current(TimestampMs(modified), false))

@@ -1,5 +1,4 @@
-//! Closes the files that a read-only log no longer needs. An open file would keep its disk space after the *owner*, the
-//! process that writes the log, has deleted it.
+//! Closes the files that a read-only log no longer needs. An open file would keep its disk space after the owner has deleted it.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +6,7 @@ use super::{Refreshed, Refresher, Seen};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 
 impl Refresher {
-    /// Closes the files that were opened while the log was loaded, except the `.log` and index files of segments that are still in use.
-    ///
-    /// The log was loaded on an *overlay*, a file system that keeps changes in memory. The overlay keeps each underlying file open until it
-    /// is told to release it.
+    /// Closes the files that the overlay has kept open since loading, except the `.log` and index files of segments that are still in use.
     pub(super) fn release_unused(&self, seen: &Seen) {
         let list = self.published.segments();
         let loaded = list.iter().filter(|segment| segment.is_in(&*seen.overlay));

@@ -1,9 +1,8 @@
-//! Loads a read-only log: when it is opened, and again after its *owner*, the process that writes it, has truncated, moved or
-//! restored it.
+//! Loads a read-only log: when it is opened, and again after its owner has truncated, moved or restored it.
 //!
-//! The owner may change files while the log is being loaded. To detect that, two things are read before loading starts: the listing of the
-//! segment files, and the *writer history* (`klog.writers`), which changes whenever the owner may reuse offsets. The next *refresh*, which
-//! applies the owner's changes, compares the files with them. A reload replaces the state in place, so handles to the log stay valid.
+//! The owner may change files while the log is being loaded. To detect that, the listing of the segment files and the writer history are
+//! read before loading starts, and the next refresh compares the files with them. A reload replaces the state in place, so handles to the
+//! log stay valid.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +39,7 @@ pub(super) fn load(source: Source<'_>) -> Result<Load> {
         custody: Custody::ReadOnly,
         ..source.rules.clone()
     };
-    let list = || Listing::settled(&**source.fs, source.dir, None, &mut BTreeMap::new());
+    let list = || Listing::read_stable(&**source.fs, source.dir, None, &mut BTreeMap::new());
     let mut attempts = 0;
     loop {
         attempts += 1;
@@ -56,15 +55,12 @@ pub(super) fn load(source: Source<'_>) -> Result<Load> {
                 if e.kind() == ErrorKind::CorruptState
                     && attempts < ATTEMPTS_MAX
                     && list().ok().flatten() != listing.ok() => {}
-            // Only an error that a concurrent change of the files has caused is worth a retry.
             Err(e) if !e.is_changed_meanwhile() => return Err(e),
             Err(_) if !exists(&**source.fs, source.dir)? => return Err(gone(source.dir)),
-            // A file has changed, but the log still exists. Try again.
             Err(_) if attempts < ATTEMPTS_MAX => {}
-            // Loading has succeeded, but the writer history has changed meanwhile, so the result may mix old and new records. Try again.
+            // If the writer history has changed during loading, the result may mix old and new records.
             Ok(Load { writers, .. })
                 if attempts < ATTEMPTS_MAX && !writers.is_current(&**source.fs, source.dir)? => {}
-            // Loading has succeeded, or this was the last attempt.
             outcome => return outcome,
         }
     }
@@ -72,7 +68,7 @@ pub(super) fn load(source: Source<'_>) -> Result<Load> {
 
 fn load_once(source: Source<'_>, listing: Listing) -> Result<Load> {
     let writers = Writers::read(&**source.fs, source.dir)?;
-    // Recovery writes to an overlay, which keeps the changes in memory. `showing_locks` lets it see whether the owner is running.
+    // `showing_locks` lets recovery see whether the owner is running.
     let overlay = Arc::new(OverlayFs::new(Arc::clone(source.fs)).showing_locks());
     let fs = &(overlay.clone() as Arc<dyn FileSystem>);
     let loaded = load::load(Source { fs, ..source })?;
@@ -93,8 +89,6 @@ fn load_once(source: Source<'_>, listing: Listing) -> Result<Load> {
 impl Refresher {
     /// Reloads the log from the first of `places` that holds it, after its owner has moved or restored it. `places` returns the candidate
     /// directories, each with the log's entries in the checkpoint files there (`Stored`).
-    ///
-    /// `seen` is the state of the log's files as of the last refresh. This method and `reload` update it.
     pub(super) fn relocate(
         &self,
         seen: &mut Seen,
@@ -117,9 +111,7 @@ impl Refresher {
         seen: &Seen,
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<Option<(LogPlace, Stored, FileIdentity)>> {
-        // A cursor has read this log from its open files after its deletion. No writer history covers those reads, so nothing shows whether
-        // a restored copy has the same records. No candidate may therefore match.
-        if seen.was_read_deleted {
+        if seen.was_read_after_deletion {
             return Ok(None);
         }
         // Search twice, because the log may move to a directory that was just searched.
@@ -130,8 +122,6 @@ impl Refresher {
                     stat => stat?.identity,
                 };
                 let found = Ids::read(self.local.fs(), &place.dir)?;
-                // Compare the log id (a random id in `klog.properties`) and the topic id. `None` means that the two sides have no kind of
-                // id in common.
                 let is_same = match self.ids(seen).matches(&found) {
                     Some(is_same) => is_same,
                     // A log that never had a record cannot be confused with another one, so any candidate matches. The exception is a log
@@ -139,12 +129,11 @@ impl Refresher {
                     None if self.published.end_offset() == Offset::ZERO => seen.log_id.is_none(),
                     // This log has a log id that the candidate lacks, and no writer history that could prove a match instead.
                     None if seen.log_id.is_some() && seen.writers.is_empty() => false,
-                    // Otherwise the writer histories decide.
-                    None => seen.writers.continues_in(
-                        self.local.fs(),
-                        &place.dir,
-                        self.published.end_offset(),
-                    )?,
+                    None => {
+                        let end = self.published.end_offset();
+                        seen.writers
+                            .continues_in(self.local.fs(), &place.dir, end)?
+                    }
                 };
                 if is_same {
                     return Ok(Some((place, stored, identity)));
@@ -164,7 +153,6 @@ impl Refresher {
         valid_below: Offset,
         place: Option<&LogPlace>,
     ) -> Result<()> {
-        // Forget when the directory was listed, so that the next attempt to refresh lists it again.
         seen.listed = Listed::NEVER;
         let dir = place.map_or_else(|| self.local.dir(), |place| place.dir.as_path().into());
         let options = LoadOptions {
@@ -190,7 +178,6 @@ impl Refresher {
             dir: &dir,
             options: &options,
             rules: self.local.shared().corruption(),
-            // Whether the log start offset checkpoint is malformed, in the log directory that holds the log now.
             has_lost_log_starts: match place {
                 Some(place) => place.health.has_lost_log_starts(),
                 None => self.local.health().has_lost_log_starts(),
@@ -200,8 +187,8 @@ impl Refresher {
         // at the old, higher offset, so in that case load the log once more.
         seen.stored.log_start = self.recheck_offset(&dir, LOG_START_FILE, options.log_start)?;
         if seen.stored.log_start < options.log_start {
-            // If the retry fails, this flag tells the next refresh that the lower log start offset is not applied yet.
-            seen.has_start_fallen = true;
+            // If the retry fails, the next refresh must still apply the lower log start offset.
+            seen.is_start_lowered = true;
             // The truncation may have replaced records below `valid_below`, so they are no longer known to be valid.
             return self.reload(seen, Offset::ZERO, place);
         }
@@ -211,16 +198,14 @@ impl Refresher {
             // different log.
             return Err(gone(&dir));
         }
-        // The first offset whose known record is missing or different now, if any. Cursors are told about it. This compares with the old
-        // state in `seen`, so it must come before the updates below.
+        // This compares with the old state in `seen`, so it must come before the updates below.
         let first_removed = self.first_removed(seen, &new.loaded, &new.writers)?;
         seen.last = new.last;
         seen.listing = new.listing;
         seen.overlay = new.overlay;
         seen.writers = new.writers;
-        // The log is freshly loaded, with the present log start offset.
         seen.is_new = true;
-        seen.has_start_fallen = false;
+        seen.is_start_lowered = false;
         if new.loaded.end == Offset::ZERO {
             // A restored empty log may be a copy from before the log had an id. So adopt the id that the directory has now, even if none.
             seen.log_id = ids.log;
@@ -230,7 +215,6 @@ impl Refresher {
             .lock()
             .reload(new.loaded, &options, first_removed, place);
         if let Some(id) = topic_id {
-            // Adopt the owner's topic id, in memory only.
             self.local.mirror_topic_id(id);
         }
         Ok(())

@@ -1,8 +1,5 @@
 //! Replays the batches that were appended to a read-only log since its last refresh, and follows its rolls.
 //!
-//! A read-only log shows a directory that another process, the *owner*, writes. A *refresh* applies the owner's changes.
-//! [`Seen`] has the state of the last refresh, including its listing of the segment files.
-//!
 //! Each batch is validated as in recovery before readers can see it. An incomplete batch is left for a later refresh.
 //!
 //! Two habits of the owner need special handling:
@@ -84,7 +81,6 @@ impl Refresher {
                 }
                 Some(base) if base >= self.published.end_offset() => {
                     self.roll_to(base)?;
-                    // The new active segment has no known batch yet.
                     seen.last = None;
                     has_rolled = true;
                 }
@@ -122,12 +118,9 @@ impl Refresher {
         // The owner is known to have written all offsets below this one: it has rolled there, or has checkpointed it as flushed.
         let written = next_base.unwrap_or(seen.stored.recovery_point);
         let expected = self.published.end_offset();
-        // If the file ended in zeros at the last refresh (`has_tail`), find the end of its batches from their length fields, so that not
-        // every refresh scans all the zeros. This shortcut takes the first zero length for the end of the log, and would miss corruption
-        // there. So it is not used:
-        // - In the first refresh after loading (`is_new`).
-        // - While the log is *blocked*, which means that it ends at corruption.
-        // - If the owner is known to have written more than was replayed (`written > expected`).
+        // If the file ended in zeros at the last refresh, find the end of its batches from their length fields, so that not every refresh
+        // scans all the zeros. This takes the first zero length for the end of the log and would miss corruption there, so it is not done
+        // right after loading, while the log is blocked, or if the owner is known to have written more.
         let is_steady = !seen.is_new && self.published.check_not_blocked().is_ok();
         let unwritten = if is_steady && written <= expected && seen.has_tail {
             first_unwritten(segment, position..len)?
@@ -140,10 +133,9 @@ impl Refresher {
         let bytes = position..unwritten.unwrap_or(len);
         let scan = BatchScan::new(Arc::clone(segment.file()), bytes);
         let offsets = expected..next_base.unwrap_or(Offset::MAX);
-        // No CRC covers the base offset of a batch, and no later batch confirms that of the last one. So the reader checks the last batch
-        // against an offset at which a batch is known to end. `proven_end` returns `written` if a clean shutdown or the time index proves
-        // that, and otherwise `Offset::NONE`, which disables the check. It gets the real files instead of the overlay, because the indexes
-        // there are the ones that loading has rebuilt.
+        // No CRC covers the base offset of a batch, and no later batch confirms that of the last one. So the last batch is checked against
+        // an offset at which a batch is proven to end, if there is one. The proof uses the real files, because the indexes on the overlay
+        // are the ones that loading has rebuilt.
         let batch_end = if written > expected {
             let range = base..offsets.end;
             proven_end(self.local.fs(), &self.local.dir(), &range, written)?
@@ -155,9 +147,7 @@ impl Refresher {
         let mut pending: Vec<PendingBatch> = Vec::new();
         loop {
             let step = reader.step()?;
-            // Whether this is a valid batch whose offsets can be stored relative to `base` (see `Tail::Overflow`).
             let is_in_range = matches!(&step, Step::Batch(batch) if batch.header.last_offset.relative_to(base).is_some());
-            // Publish the pending batches when the group is full, and before anything other than a valid batch is handled.
             if (!is_in_range || pending.len() == BATCHES_MAX)
                 && let Some(last) = pending.last()
             {
@@ -174,20 +164,16 @@ impl Refresher {
                 }
                 Step::Batch(_) => return Ok(Tail::Overflow),
                 Step::Corrupt(lost) => {
-                    // `is_tail` means that the invalid bytes reach the end of the file. In a segment that was not synced at its roll, they
-                    // may then be a torn write.
-                    let is_unsynced =
-                        lost.is_tail && next_base.is_some() && self.may_lack_tail(base)?;
-                    // At the end of the last segment, they may be a write in progress.
-                    let is_log_tail = lost.is_tail && next_base.is_none();
-                    // Invalid bytes count as corruption only below `written`. In these two cases only flushed offsets must be intact.
-                    let written = if is_unsynced || is_log_tail {
+                    // At the end of the last segment, invalid bytes may be a write in progress. At the end of a segment that was not synced
+                    // at its roll, they may be a torn write. Only flushed offsets must then be intact.
+                    let may_be_unfinished =
+                        lost.is_tail && (next_base.is_none() || self.may_lack_tail(base)?);
+                    let written = if may_be_unfinished {
                         self.flushed_below(seen, lost.offsets.start)?
                     } else {
                         written
                     };
-                    // This returns true if it has skipped the bytes (`klog.on.corruption=salvage`). Otherwise the log ends before them.
-                    if !self.pass_corruption(segment, *lost, written)? {
+                    if !self.try_skip_corruption(segment, *lost, written)? {
                         return Ok(Tail::Unfinished);
                     }
                 }
@@ -203,7 +189,6 @@ impl Refresher {
             (1..=BATCHES_MAX).contains(&pending.len()),
             "the append lock is taken for a bounded, non-empty group of batches"
         );
-        // `replay` updates the producer state, and `mirror_append` makes the batches visible to readers. Neither writes a file.
         let mut writer = self.writer.lock();
         for PendingBatch { scanned, control } in pending {
             let control = control.as_deref().map(Batch::new).transpose()?;

@@ -1,7 +1,5 @@
 //! Uses file system notifications to skip work during a refresh, and decides when a waiting reader must poll instead.
 //!
-//! A read-only log shows a directory that another process, the *owner*, writes. A *refresh* applies the owner's changes.
-//!
 //! A *watch* (`src/io/changes.rs`) turns inotify events into three version numbers: of the entries of the partition directory (`entries`),
 //! of those of the log directory (`parent`), and of the content of the active segment (`file`). A *check* reads the pending events and
 //! updates the versions. This module compares them with the versions at the last refresh, so that a refresh can skip steps as in the table.
@@ -36,7 +34,7 @@ const IDLE_POLL: Duration = Duration::from_secs(1);
 /// A log is watched only after its versions were requested this many times, so that a short inspection creates no watches.
 const CHECKS_MIN: u32 = 4;
 /// After an append without an event, a log is polled at the fast interval [`POLL`] until this many appends have caused an event.
-const REPORTED_MIN: u32 = 16;
+const EVENTS_MIN: u32 = 16;
 
 /// The watch on a log's files, and its state at the last refresh. No other lock of the log is taken while its mutex is held.
 #[derive(Debug)]
@@ -51,15 +49,15 @@ pub(super) struct Watching {
     /// The earliest time at which to try to create the watch.
     next_attempt: Deadline,
     /// The versions at the start of the last refresh, and the checkpoints that it applied. `None` if that refresh was incomplete.
-    settled: Option<(Versions, Stored)>,
+    last_refresh: Option<(Versions, Stored)>,
     /// When the log must be refreshed even without an event.
     next_poll: Deadline,
     /// Whether the active segment has bytes after its last batch, such as zeros.
     has_tail: bool,
     /// The time since a refresh last found new batches. The polling interval grows with it.
     since_growth: Stopwatch,
-    /// How many more appends must cause an event before fast polling stops. See [`REPORTED_MIN`].
-    reports_due: u32,
+    /// How many more appends must cause an event before fast polling stops. See [`EVENTS_MIN`].
+    events_awaited: u32,
 }
 
 impl Watching {
@@ -70,18 +68,18 @@ impl Watching {
             checks: 0,
             watched_file: None,
             next_attempt: Deadline::AT_ONCE,
-            settled: None,
+            last_refresh: None,
             next_poll: Deadline::AT_ONCE,
             has_tail: false,
             since_growth: Stopwatch::start(),
-            reports_due: 0,
+            events_awaited: 0,
         }
     }
 
     /// If no change of the partition directory or the active segment was reported since the last refresh, returns the versions at that
     /// refresh, the checkpoints that it applied, and the present versions. The log directory may have changed.
-    fn quiet(&self) -> Option<(Versions, Stored, Versions)> {
-        let (then, stored) = self.settled?;
+    fn if_unchanged(&self) -> Option<(Versions, Stored, Versions)> {
+        let (then, stored) = self.last_refresh?;
         let now = self.watch.as_ref()?.versions(AsOf::LastCheck)?;
         (now.has_entries_of(&then) && now.file == then.file).then_some((then, stored, now))
     }
@@ -97,7 +95,6 @@ impl Refresher {
             .as_ref()
             .and_then(|watch| watch.versions(as_of));
         watching.checks = watching.checks.saturating_add(1);
-        // Create no watch if the present one works, if there were too few requests, or if the next attempt is not due.
         if found.is_some() || watching.checks < CHECKS_MIN || !watching.next_attempt.has_passed() {
             return found;
         }
@@ -115,7 +112,7 @@ impl Refresher {
     }
 
     /// Makes the next call of `versions` create the watch, without waiting for `CHECKS_MIN` calls.
-    pub(crate) fn expect_refreshes(&self) {
+    pub(crate) fn skip_watch_delay(&self) {
         self.watching.lock().checks = CHECKS_MIN;
     }
 
@@ -127,29 +124,36 @@ impl Refresher {
 
     /// Signals `bell`, on which a reader waits, at the next reported change. Returns false if the log is not watched.
     pub(crate) fn ring_on_change(&self, bell: &Arc<Bell>) -> bool {
-        self.expect_refreshes();
-        let watch = self.versions(AsOf::LastCheck).and_then(|_| self.watch());
-        let Some(watch) = watch else { return false };
+        self.skip_watch_delay();
+        if self.versions(AsOf::LastCheck).is_none() {
+            return false;
+        }
+        let Some(watch) = self.watch() else {
+            return false;
+        };
         watch.ring_on_change(bell);
         true
     }
 
     /// Returns the versions at the start of the last refresh, if it was complete.
-    pub(crate) fn settled(&self) -> Option<Versions> {
-        self.watching.lock().settled.map(|(versions, _)| versions)
+    pub(crate) fn last_versions(&self) -> Option<Versions> {
+        self.watching
+            .lock()
+            .last_refresh
+            .map(|(versions, _)| versions)
     }
 
     /// Whether the watch proves that no entry of the partition directory has changed since `then`.
-    pub(super) fn has_entries_of(&self, then: Option<Versions>) -> bool {
+    pub(super) fn has_same_entries(&self, then: Option<Versions>) -> bool {
         self.versions(AsOf::Now)
             .zip(then)
             .is_some_and(|(now, then)| now.has_entries_of(&then))
     }
 
     /// Whether the last check has found a change that no refresh has applied.
-    pub(crate) fn has_notice(&self) -> bool {
+    pub(crate) fn has_pending_change(&self) -> bool {
         let watching = self.watching.lock();
-        watching.settled.is_some() && watching.quiet().is_none()
+        watching.last_refresh.is_some() && watching.if_unchanged().is_none()
     }
 
     /// Whether a refresh with the checkpoints `stored` would change nothing, as of the last check. All of these must hold:
@@ -161,33 +165,28 @@ impl Refresher {
         let watching = self.watching.lock();
         !watching.has_tail
             && watching
-                .quiet()
+                .if_unchanged()
                 .is_some_and(|(_, applied, now)| applied == *stored && now.file.is_some())
     }
 
     /// Returns when a waiting reader must next refresh the log, as of the last check.
     pub(crate) fn next_poll(&self) -> Deadline {
         let watching = self.watching.lock();
-        // A change that was reported since the last refresh, even one of the log directory, makes the next refresh due at once. After an
-        // incomplete refresh there are no versions to compare, so the scheduled poll applies.
-        let is_quiet = || {
-            watching
-                .quiet()
-                .is_some_and(|(then, _, now)| then.parent == now.parent)
-        };
-        if watching.settled.is_none() || is_quiet() {
-            watching.next_poll
-        } else {
-            Deadline::AT_ONCE
+        // After an incomplete refresh there are no versions to compare.
+        if watching.last_refresh.is_none() {
+            return watching.next_poll;
+        }
+        match watching.if_unchanged() {
+            Some((then, _, now)) if then.parent == now.parent => watching.next_poll,
+            _ => Deadline::AT_ONCE,
         }
     }
 
     /// Records the end of a refresh, and schedules the next poll. `before` has the versions at its start, or is `None` if it was
-    /// incomplete. `has_grown` says whether the log end offset has increased.
-    pub(super) fn settle(&self, seen: &Seen, before: Option<Versions>, has_grown: bool) {
+    /// incomplete.
+    pub(super) fn record_refresh(&self, seen: &Seen, before: Option<Versions>, has_grown: bool) {
         let watching = &mut *self.watching.lock();
-        // The versions at the start of the previous refresh. `seen` has the state of the log's files after this one.
-        let earlier = watching.settled.take().map(|(versions, _)| versions);
+        let earlier = watching.last_refresh.take().map(|(versions, _)| versions);
         // The watch is useless once the log is in another directory. Create a new one, unless watching was stopped for good.
         if watching.dir != seen.dir && watching.next_attempt < Deadline::NEVER {
             watching.watch = None;
@@ -205,37 +204,33 @@ impl Refresher {
         };
         let is_other_file = watching.watched_file != Some(file);
         watching.watched_file = Some(file);
-        // Watch the active segment again if it is another file, or is not watched. Do so too if the directory's entries may have changed
-        // since the previous refresh, because another file may then have the segment's name.
-        if is_other_file
-            || before.file.is_none()
-            || earlier.is_none_or(|earlier| earlier.entries != before.entries)
-        {
+        // If the directory's entries have changed since the previous refresh, another file may have the segment's name.
+        let may_be_replaced = earlier.is_none_or(|earlier| earlier.entries != before.entries);
+        if is_other_file || before.file.is_none() || may_be_replaced {
             watch.follow(&path_of(&self.local.dir(), active, SegmentFileKind::Log));
         }
         if has_grown {
             // If the log has grown although the version of its file has not changed, the owner appends through a mapping.
             let is_unreported =
                 watching.has_tail && earlier.is_some_and(|earlier| earlier.file == before.file);
-            watching.reports_due = if is_unreported {
-                REPORTED_MIN
+            watching.events_awaited = if is_unreported {
+                EVENTS_MIN
             } else {
-                watching.reports_due.saturating_sub(1)
+                watching.events_awaited.saturating_sub(1)
             };
             watching.since_growth = Stopwatch::start();
         }
-        // There are three cases:
-        // - The active segment is not watched, or a recent append caused no event. Poll fast.
-        // - The segment ends in zeros, so an append without an event is possible. The longer the log is idle, the slower the polling.
-        // - Every append causes an event. No refresh is due until the versions expire.
-        watching.next_poll = if before.file.is_none() || seen.has_tail && watching.reports_due > 0 {
+        let is_unwatched = before.file.is_none();
+        let has_mapped_appends = seen.has_tail && watching.events_awaited > 0;
+        watching.next_poll = if is_unwatched || has_mapped_appends {
             Deadline::within(POLL)
         } else if seen.has_tail {
+            // An append without an event is possible. The longer the log is idle, the slower the polling.
             Deadline::within((watching.since_growth.elapsed() / 4).clamp(POLL, IDLE_POLL))
         } else {
             before.expires
         };
-        watching.settled = Some((before, seen.stored));
+        watching.last_refresh = Some((before, seen.stored));
         watching.has_tail = seen.has_tail;
     }
 }
