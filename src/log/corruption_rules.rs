@@ -1,4 +1,4 @@
-//! The settings of a manager that decide how loading treats damage.
+//! The settings of a manager that decide how loading treats corruption.
 //!
 //! `klog.on.corruption` selects each log's [`Policy`](super::verdict::Policy). Two further choices refine that:
 //!
@@ -54,7 +54,7 @@ pub(crate) enum ActiveScan {
     Always,
 }
 
-/// A log outside a manager is a copy, or has been judged before, so it is loaded as Kafka would.
+/// A log outside a manager is a copy, or has been checked before, so it is loaded as Kafka would.
 impl Default for CorruptionRules {
     fn default() -> Self {
         Self {
@@ -72,7 +72,7 @@ impl Default for CorruptionRules {
 impl CorruptionRules {
     pub(crate) fn new(broker: &BrokerConfig, purpose: Purpose, custody: Custody) -> Self {
         let stated = match custody {
-            // A repair has accepted the losses and salvaged what it should, so what is left of the damage is truncated.
+            // A repair has accepted the losses and salvaged what it should, so any remaining corruption is truncated.
             Custody::Repair => Some(OnCorruption::Truncate),
             _ => broker.stated_on_corruption(),
         };

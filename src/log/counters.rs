@@ -86,13 +86,12 @@ impl LogCounters {
         if error.kind() == ErrorKind::MessageTooLarge {
             self.bytes_rejected.fetch_add(bytes, Ordering::Relaxed);
         }
-        // How many records or batches of the append were invalid, by cause.
-        let flaws = error.flaws();
+        let invalid = error.flaws();
         for (counter, count) in [
-            (&self.no_key, flaws.no_key),
-            (&self.invalid_magic, flaws.magic),
-            (&self.invalid_checksum, flaws.checksum),
-            (&self.invalid_offset_or_sequence, flaws.offset_or_sequence),
+            (&self.no_key, invalid.no_key),
+            (&self.invalid_magic, invalid.magic),
+            (&self.invalid_checksum, invalid.checksum),
+            (&self.invalid_offset_or_sequence, invalid.offset_or_sequence),
         ] {
             counter.fetch_add(count, Ordering::Relaxed);
         }
@@ -103,7 +102,6 @@ impl LogCounters {
         self.unread_deleted.fetch_add(offsets, Ordering::Relaxed);
     }
 
-    /// Counts the bytes that a read has returned.
     pub(super) fn count_read(&self, bytes: usize) {
         self.bytes_out.fetch_add(bytes as u64, Ordering::Relaxed);
     }
@@ -118,7 +116,6 @@ impl LogCounters {
         self.retention_percent.load(Ordering::Relaxed)
     }
 
-    /// Returns the current values.
     pub(super) fn counts(&self) -> LogCounts {
         let of = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         LogCounts {

@@ -70,8 +70,8 @@ impl EpochFile {
             Ok(lines) => {
                 opened.cache = EpochCache::from_lines(&lines);
                 // A line that conflicts with earlier ones drops them from the cache. The file must then be rewritten.
-                let as_stored = opened.cache.entries() == lines.as_slice();
-                opened.stored = as_stored.then(|| opened.cache.clone());
+                let matches_file = opened.cache.entries() == lines.as_slice();
+                opened.stored = matches_file.then(|| opened.cache.clone());
                 Ok((opened, EpochFileState::Readable))
             }
             Err(e) => {
@@ -81,7 +81,6 @@ impl EpochFile {
         }
     }
 
-    /// Returns the cached epochs.
     #[must_use]
     pub(super) fn cache(&self) -> &EpochCache {
         &self.cache
@@ -115,21 +114,21 @@ impl EpochFile {
     /// Writes `next` durably, and then makes it the cache. After a failure the cache is unchanged, and the file may hold either
     /// version.
     pub(super) fn store_as(&mut self, next: EpochCache) -> Result<()> {
-        self.store_by(next, replace_file)?;
+        self.store_with(next, replace_file)?;
         self.is_loose = false;
         Ok(())
     }
 
     /// As [`Self::store_as`], but does not sync the directory. Until the caller does, power loss may restore the old file.
     pub(super) fn store_without_dir_sync(&mut self, next: EpochCache) -> Result<()> {
-        self.store_by(next, replace_file_unnamed)
+        self.store_with(next, replace_file_unnamed)
     }
 
     /// As [`Self::store_as`], but syncs nothing. [`Self::settle`] syncs the content later.
     pub(super) fn store_loosely(&mut self, next: EpochCache) -> Result<()> {
         // The flag is set first, because the unsynced file may be in place even if the call fails.
         self.is_loose = true;
-        self.store_by(next, replace_file_loosely)
+        self.store_with(next, replace_file_loosely)
     }
 
     /// Stores the epoch of a new log's first append in advance, so that this append need not write the file. The log's first flush syncs
@@ -139,7 +138,7 @@ impl EpochFile {
             self.cache.is_empty(),
             "the first epoch must not replace other epochs"
         );
-        self.store_by(first_epochs(), replace_file_unnamed)
+        self.store_with(first_epochs(), replace_file_unnamed)
     }
 
     /// Undoes [`Self::store_first`] in the cache, for a loaded log that is still empty. The file is not rewritten, which saves a write.
@@ -158,13 +157,13 @@ impl EpochFile {
         if !self.is_loose {
             return Ok(());
         }
-        self.store_by(self.cache.clone(), replace_file_unnamed)?;
+        self.store_with(self.cache.clone(), replace_file_unnamed)?;
         self.is_loose = false;
         Ok(())
     }
 
     /// Replaces the file by calling `replace`, and makes `next` the cache if that succeeds.
-    fn store_by(
+    fn store_with(
         &mut self,
         next: EpochCache,
         replace: fn(&dyn FileSystem, &Path, &[u8]) -> Result<()>,

@@ -1,7 +1,4 @@
-//! Reads a log's *identity*, which has three parts:
-//! - The log id, a random id that a log gets when it is created. It is stored in `klog.properties`.
-//! - Kafka's topic id.
-//! - The writer history, which gives the records that are appended after each load or truncation a new random id (`writer_history.rs`).
+//! Reads a log's identity: its log id, topic id and writer history.
 //!
 //! An offset commit stores a part of the identity. That shows later whether the offset still refers to the same records, or whether
 //! the log has been re-created or truncated since (`format/commit_identity.rs`).
@@ -20,7 +17,6 @@ use crate::io::{FileSystem, exists};
 /// Reads the identity of an open log. Returns `None` if its directory is offline or no longer exists, because the missing files would
 /// look like the identity of a different log.
 pub(super) fn read(local: &LocalLog) -> Result<Option<LogIdentity>> {
-    // `check` fails if the log directory is offline.
     while local.health().check().is_ok() {
         let dir = local.dir();
         let identity = read_in(local.fs(), &dir, local.topic_id())?;

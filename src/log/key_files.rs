@@ -1,5 +1,5 @@
-//! Manages the files of a log's *key index*, which finds the latest record of a key. The files are stored in a subdirectory of the
-//! partition directory. Each holds one *run*: a sorted part of the index.
+//! Manages the files of a log's key index. They are stored in a subdirectory of the partition directory. Each holds one *run*: a sorted
+//! part of the index.
 //!
 //! The files are only a cache. They are never synced, are written only if the directory has space to spare, and are removed when
 //! records need that space.
@@ -18,8 +18,8 @@ use crate::types::TimestampMs;
 
 /// How long no file is written after a lack of space or a failure. Without this pause, the index would be rebuilt again and again.
 const PAUSE_MS: i64 = 600_000;
-/// The files must leave a fifth of the log directory's size limit free. The reason is the work queues of klog's `Store` API: a queue
-/// keeps some space free so that its consumers can still write. That is less than a fifth, so the index never takes their space.
+/// The files must leave a fifth of the log directory's size limit free. A store's work queue keeps some space free so that its consumers
+/// can still write. That is less than a fifth, so the index never takes their space.
 const MARGIN_DIVISOR: u64 = 5;
 
 /// The key index files of one log.
@@ -82,8 +82,7 @@ impl KeyFiles {
 
     /// Returns the ids of the existing files, in order. A directory that cannot be listed is treated as empty.
     pub(crate) fn list(&self) -> Vec<RunId> {
-        // Without a subdirectory there is nothing to list. But only the process that writes the log (`check_owned`) can rely on
-        // `is_present`. For a read-only log, that process may have created the subdirectory meanwhile.
+        // The owner of a read-only log may have created the subdirectory meanwhile, so only an owned log can rely on `is_present`.
         if !self.is_present() && self.local.check_owned().is_ok() {
             return Vec::new();
         }
@@ -105,8 +104,7 @@ impl KeyFiles {
         bytes + self.local.health().space().limit().unwrap_or(0) / MARGIN_DIVISOR
     }
 
-    /// Whether a file of this size may be written now. `if_spare` runs its closure only if the space is available, so an empty closure
-    /// makes it a test.
+    /// Whether a file of this size may be written now.
     pub(crate) fn has_space(&self, bytes: u64) -> bool {
         let health = self.local.health();
         self.now().0 >= self.paused_until_ms.load(SeqCst)

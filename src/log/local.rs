@@ -1,7 +1,4 @@
 //! A log's partition directory, its configuration and topic id, and whether it may be used.
-//!
-//! The *owner* of a log is the process that writes it. Other processes can open the log read-only. Some files, such as indexes, are
-//! *derived*: they can be rebuilt from the records. On a full disk the owner may *spill* them: keep them only in memory (`dir/spill.rs`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -53,8 +50,7 @@ pub(super) struct LocalLog {
     config: ArcSwap<LogConfig>,
     status: AtomicU8,
     topic_id: Mutex<Option<Uuid>>,
-    /// The cached *identity*: the log id, topic id and writer history, which show whether an offset still refers to the same record
-    /// (`identity.rs`). The only lock that may be taken while this one is held is `topic_id`.
+    /// The only lock that may be taken while this one is held is `topic_id`.
     identity: Mutex<Option<Arc<LogIdentity>>>,
 }
 
@@ -153,9 +149,8 @@ impl LocalLog {
         }));
     }
 
-    /// Releases this log's segments below `base` from the log directory's *journal*. The journal holds copies of the appends that span
-    /// several logs, and recovery writes them to the segments again. Call this before those segments are truncated, replaced or moved, so
-    /// that recovery does not write to them. `Offset::MAX` releases all segments.
+    /// Releases this log's segments below `base` from the journal. Call this before they are truncated, replaced or moved, so that a
+    /// replay of the journal does not write to them.
     pub(super) fn leave_journal(&self, base: Offset) -> Result<()> {
         self.health().journal().release(&self.partition, base)
     }

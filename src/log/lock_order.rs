@@ -1,7 +1,6 @@
 //! Checks the lock order in debug builds. A violation panics. Release builds check nothing. docs/internals/locks.md describes the locks.
 //!
-//! The first six levels belong to the *store*, klog's API of topics, timers and work queues for applications. A thread takes those before
-//! the locks of a log.
+//! The first six levels belong to the store. A thread takes those before the locks of a log.
 
 #[cfg(debug_assertions)]
 use std::cell::RefCell;
@@ -49,12 +48,11 @@ impl Held {
         // A thread that is exiting may have dropped its list already. Its locks are then not checked.
         let _ = HELD.try_with(|held| {
             let mut held = held.borrow_mut();
-            assert!(
-                held.iter().all(|&h| h < level
-                    || h == level
-                        && matches!(level, Level::Claims | Level::Groups | Level::Catalog)),
-                "lock order: {level:?} while holding {held:?}"
-            );
+            let may_repeat = matches!(level, Level::Claims | Level::Groups | Level::Catalog);
+            let is_in_order = held
+                .iter()
+                .all(|&h| h < level || (h == level && may_repeat));
+            assert!(is_in_order, "lock order: {level:?} while holding {held:?}");
             held.push(level);
         });
         Self(level)

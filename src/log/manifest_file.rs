@@ -1,8 +1,7 @@
 //! Reads and writes a log's [`Manifest`], and detects lost segments.
 //!
-//! The manifest is a klog file in the partition directory that lists the segments which must exist. klog *unlists* a segment before it
-//! deletes or replaces it, so a listed segment that is missing, empty or shorter than listed has been *lost*. The manifest also records
-//! these losses, and whether they are accepted.
+//! klog *unlists* a segment before it deletes or replaces it, so a listed segment that is missing, empty or shorter than listed has been
+//! *lost*. The manifest also records these losses, and whether they are accepted.
 //!
 //! A segment that is newer than the manifest is not listed. Its loss can still show: its offset index is left without a `.log`
 //! ([`Evidence::LeftoverIndexes`]).
@@ -58,9 +57,9 @@ pub(super) fn unlist(
     is_synced: bool,
 ) -> Result<()> {
     let mut manifest = read(fs, dir)?;
-    let changes =
+    let has_changes =
         manifest.log_start > start_max || manifest.segments.keys().any(|base| is_deleted(*base));
-    if is_synced && !changes {
+    if is_synced && !has_changes {
         return Ok(());
     }
     if manifest != Manifest::default() {
@@ -180,7 +179,7 @@ pub enum Evidence {
     LeftoverIndexes,
 }
 
-/// Returns the lost segments of the log in the partition directory `dir`. The process that writes the log (its owner) may be running.
+/// Returns the lost segments of the log in the partition directory `dir`. Its owner may be running.
 pub fn lost_segments(
     fs: &dyn FileSystem,
     dir: &Path,

@@ -1,8 +1,7 @@
 //! Reads and writes a log's [`roll_marker`] file.
 //!
-//! A *deferred roll* starts a new segment before the old one is synced. The *roll marker* is a file that holds the base offset of the
-//! first segment that may be unsynced. It tells recovery where power loss may have removed the end of a segment.
-//! `src/log/writer/sync_state.rs` says when the marker is written and removed.
+//! The marker holds the base offset of the first segment that a deferred roll may have left unsynced, so that power loss may have removed
+//! its end. `src/log/writer/sync_state.rs` says when the marker is written and removed.
 
 use std::path::Path;
 

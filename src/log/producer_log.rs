@@ -90,8 +90,10 @@ impl RebuildRange {
         offsets: Range<Offset>,
         now: TimestampMs,
     ) -> Self {
-        let first_base = segments.first().map(|first| first.base_offset());
-        let first_base = first_base.filter(|_| !config.rules.follows_kafka);
+        let first_base = match segments.first() {
+            Some(first) if !config.rules.follows_kafka => Some(first.base_offset()),
+            _ => None,
+        };
         Self {
             start: first_base.unwrap_or(offsets.start),
             uses_first_snapshot: first_base.is_some(),
@@ -152,7 +154,6 @@ impl ProducerLog {
             .join(SegmentFile::live(offset, SegmentFileKind::Snapshot).name())
     }
 
-    /// The producers.
     #[must_use]
     pub(super) fn producers(&self) -> &Producers {
         &self.producers
@@ -222,8 +223,10 @@ impl ProducerLog {
 
     /// Syncs the inherited snapshot, if there is one.
     pub(super) fn sync_inherited(&mut self) -> Result<()> {
-        let path = self.inherited.take().map(|offset| self.path(offset));
-        path.map_or(Ok(()), |path| sync_if_exists(&*self.fs, &path))
+        match self.inherited.take() {
+            Some(offset) => sync_if_exists(&*self.fs, &self.path(offset)),
+            None => Ok(()),
+        }
     }
 
     /// Records that the snapshot at `offset`, if there is one, is durable.
@@ -263,7 +266,6 @@ impl ProducerLog {
     /// sync.
     pub(super) fn reuse_snapshot(&mut self, base: Offset) -> Result<bool> {
         let last = self.last_snapshot;
-        // The state has not advanced since the last snapshot.
         if self.map_end <= last {
             return Ok(true);
         }
@@ -313,9 +315,11 @@ impl ProducerLog {
 
     /// The snapshot at `offset`, if it still needs a sync.
     pub(super) fn unsynced_at(&self, offset: Offset) -> Option<&Arc<dyn File>> {
-        self.unsynced
-            .as_ref()
-            .filter(|_| self.unsynced_offset == offset)
+        if self.unsynced_offset == offset {
+            self.unsynced.as_ref()
+        } else {
+            None
+        }
     }
 
     /// Takes back a snapshot whose sync has failed. There cannot be a later one, because a roll waits for that sync.
@@ -372,14 +376,8 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Lists the directory again, and removes the snapshots that are not at the base offset of a segment. The newest of these *strays*
-    /// stays if it is beyond every base offset, as the snapshot of a clean shutdown is (tests/spec/state.md 6.4).
-    pub(super) fn remove_strays(&mut self, segment_bases: &[Offset]) -> Result<()> {
-        self.snapshots = self.list_snapshots()?;
-        self.remove_known_strays(segment_bases)
-    }
-
-    /// As [`Self::remove_strays`], without listing the directory.
+    /// Removes the known snapshots that are not at the base offset of a segment. The newest of these *strays* stays if it is beyond every
+    /// base offset, as the snapshot of a clean shutdown is (tests/spec/state.md 6.4).
     pub(super) fn remove_known_strays(&mut self, segment_bases: &[Offset]) -> Result<()> {
         debug_assert!(segment_bases.is_sorted());
         let strays: Vec<Offset> = self
@@ -405,7 +403,8 @@ impl ProducerLog {
     /// would remove every snapshot, so it is not applied. If Kafka found no snapshot at startup, it would assume that they were lost, and
     /// write new ones.
     pub(super) fn tidy(&mut self, segment_bases: &[Offset], range: RebuildRange) -> Result<()> {
-        self.remove_strays(segment_bases)?;
+        self.snapshots = self.list_snapshots()?;
+        self.remove_known_strays(segment_bases)?;
         if range.end > range.start {
             self.drop_out_of_range(range)?;
         }
@@ -460,7 +459,6 @@ impl ProducerLog {
             self.producers.clear();
             self.load_newest(range, shutdown, notes)?;
         } else {
-            // The state is already at `range.end`.
             self.raise_start(range.start, range);
         }
         if range.end > self.map_end && !was_empty {
@@ -546,8 +544,8 @@ impl ProducerLog {
         });
         drop(loading);
         if !matches!(read, Ok(Ok(()))) {
-            // The checksum is verified before any entry is loaded, but the read can still fail halfway: if the log is read-only, the
-            // process that writes it may truncate the file meanwhile. Discard the entries loaded so far.
+            // The checksum is verified before any entry is loaded, but the read can still fail halfway: the owner of a read-only log may
+            // truncate the file meanwhile.
             self.producers.clear();
         }
         read
@@ -561,7 +559,6 @@ impl ProducerLog {
         snapshot_at: &[Option<Offset>; 2],
         notes: &mut LoadNotes,
     ) -> Result<()> {
-        // Find the base offset of the segment that holds `range.end`: the last one that starts at or before it.
         let above = segments.partition_point(|s| s.base_offset() <= range.end);
         let base_of_end = above.checked_sub(1).map(|i| segments[i].base_offset());
         for segment in segments::range(segments, self.map_end, range.end) {
@@ -571,7 +568,6 @@ impl ProducerLog {
             if snapshot_at.contains(&Some(base)) {
                 self.take_snapshot(Durability::Synced)?;
             }
-            // `replay` collects the segment's changes to the producers. They take effect at `merge_into`.
             let mut replay = Replay::default();
             let holds_end = base_of_end == Some(base);
             self.replay_segment(segment, start, holds_end, range.end, &mut replay, notes)?;
@@ -668,7 +664,6 @@ impl ProducerLog {
     ) -> Result<()> {
         let markers = match LostMarkers::of(segment, lost)? {
             LostMarkers::None => Vec::new(),
-            // The range was one marker, which could be reconstructed.
             LostMarkers::Restored(marker) => vec![marker],
             // The transaction index may still prove that some of the open transactions ended in the range.
             LostMarkers::Unknown => {

@@ -1,5 +1,4 @@
-//! Reads and writes a log's `klog.properties`. The file holds the topic's configuration overrides and the *log id*, a random id that
-//! distinguishes the log from an earlier one of the same name.
+//! Reads and writes a log's `klog.properties`, which holds the topic's configuration overrides and the log id.
 //!
 //! Creating a log costs no sync. The file is written under a provisional name (`NEW_FILE`), and the first flush syncs and renames it
 //! before it syncs any record.

@@ -1,5 +1,4 @@
-//! Replays the journal that a crashed *owner*, the process that was writing a log directory, has left there. This runs before the logs
-//! are loaded. The journal makes an *atomic write*, one append to several logs, all-or-nothing.
+//! Replays the journal that a crashed owner has left in a log directory. This runs before the logs are loaded.
 //!
 //! A journal *entry* is one atomic write. It consists of *parts*, each with the batches for one log and their position in a
 //! segment. The replay writes each part to its position, and ordinary recovery does the rest.
@@ -13,7 +12,7 @@
 //! - A log has a producer snapshot between two of its parts in one segment. Recovery or a truncation leaves one there; the owner does not.
 //!
 //! An entry is also skipped if a log lacks its part, and one of these holds:
-//! - The log's *identity* has changed: it was re-created, or records were appended after a later startup (`src/log/identity.rs`).
+//! - The log's identity has changed: it was re-created, or records were appended after a later startup.
 //! - A different intact batch is at the part's position.
 //! - The part no longer fits: its offsets belong to another segment, or writing it would leave a hole in the file.
 //! - The log also lacks a part of an earlier entry that was skipped.
@@ -91,7 +90,7 @@ struct LogState {
     /// The byte ranges of intact batches, by base offset, for the segments that had to be scanned.
     intact: BTreeMap<Offset, Vec<Range<u64>>>,
     /// Whether the log lacks a part of a skipped entry. No later missing part may then be written to it.
-    is_blocked: bool,
+    lacks_skipped_part: bool,
 }
 
 impl Redo {
@@ -126,8 +125,7 @@ impl Redo {
         let mut had_other_owner = exists(fs, &dir.join(marker::FILE))?;
         // The state of each log, by the name of its directory. `None` means that the log was deleted.
         let mut logs = BTreeMap::<&str, Option<LogState>>::new();
-        // First pass: read the state of each log, and look for signs of another owner. `content.first` is the first entry that is not
-        // obsolete, and `run` yields the consecutive entries from there on.
+        // First pass: read the state of each log, and look for signs of another owner.
         for part in content.run(content.first).flatten() {
             let found = LogState::cached(&mut logs, fs, dir, part)?;
             had_other_owner |= found
@@ -152,7 +150,7 @@ impl Redo {
                 };
                 if !is_skipped && state != Presence::Deleted {
                     debug_assert!(
-                        state == Presence::Present || !log.is_blocked,
+                        state == Presence::Present || !log.lacks_skipped_part,
                         "no part is added to a log that lacks an earlier one"
                     );
                     log.accepted = (part.segment, part.end());
@@ -161,11 +159,12 @@ impl Redo {
                         let records = &mut completed.entry(part.dir).or_insert((part, 0)).1;
                         *records = records.saturating_add(part.offsets.end - part.offsets.start);
                     }
-                } else if matches!(state, Presence::Missing | Presence::Conflict) && !log.is_blocked
+                } else if matches!(state, Presence::Missing | Presence::Conflict)
+                    && !log.lacks_skipped_part
                 {
                     // The entry is skipped, and this log lacks its part. Later parts would follow a hole, so block the log. Only this first
                     // skipped entry is reported.
-                    log.is_blocked = true;
+                    log.lacks_skipped_part = true;
                     let text = format!(
                         "the atomic writes from offset {} on are not completed, because another program has opened or changed their logs since the crash",
                         part.offsets.start
@@ -181,8 +180,7 @@ impl Redo {
             );
             self.note(FindingKind::Recovered, dir, Some(part), text);
         }
-        // `after_gap` yields the valid entries that follow an unreadable one. A crash can tear only the last entry, so a count above 0
-        // proves that the journal is corrupt.
+        // A crash can tear only the last entry, so a valid entry after an unreadable one proves that the journal is corrupt.
         match content.after_gap(content.first).count() {
             0 if content.has_invalid => {
                 let text = format!("the last entry of {FILE} is torn or corrupt, and is ignored");
@@ -288,7 +286,7 @@ impl Redo {
         }
     }
 
-    /// Raises the recovery points to the ends that the logs have lost. Loading then finds these losses, and gives out no offset again.
+    /// Raises the recovery points to the ends that the logs have lost. Loading then finds these losses, and reuses no offset.
     fn store_lost_ends(&mut self, fs: &dyn FileSystem, dir: &Path) -> Result<()> {
         if self.lost_ends.is_empty() {
             return Ok(());
@@ -311,7 +309,7 @@ impl Redo {
     }
 
     /// Adds a remedy to `error` if the replay has failed because the disk is full.
-    fn explain(&self, error: Error) -> Error {
+    fn with_space_advice(&self, error: Error) -> Error {
         if !error.is_no_space() {
             return error;
         }
@@ -374,7 +372,7 @@ impl LogState {
             first,
             accepted: (Offset::NONE, 0),
             intact: BTreeMap::new(),
-            is_blocked: false,
+            lacks_skipped_part: false,
         }))
     }
 
@@ -427,7 +425,7 @@ impl LogState {
             }
             _ => false,
         };
-        if self.is_same_log(part) && leaves_no_hole && !self.is_blocked && !is_overwritten {
+        if self.is_same_log(part) && leaves_no_hole && !self.lacks_skipped_part && !is_overwritten {
             Ok(Presence::Missing)
         } else {
             Ok(Presence::Conflict)
@@ -515,12 +513,11 @@ pub(crate) fn complete_writes(
     // Parts that seem present are written too: after a failed sync, only the page cache may have them.
     for (segment, SegmentWrites { patches, .. }) in &redo.files {
         let file = fs.open(segment, OpenMode::ReadWrite)?;
-        let write = |patch: &Patch| file.write_at(&patch.bytes, patch.position);
-        let written = patches
-            .iter()
-            .try_for_each(write)
-            .and_then(|()| file.sync());
-        written.map_err(|e| redo.explain(e))?;
+        for patch in patches {
+            file.write_at(&patch.bytes, patch.position)
+                .map_err(|e| redo.with_space_advice(e))?;
+        }
+        file.sync().map_err(|e| redo.with_space_advice(e))?;
     }
     if policy == Policy::Salvage {
         redo.store_lost_ends(fs, dir)?;
@@ -556,7 +553,6 @@ pub(crate) fn with_writes_completed(
             all.push(Arc::new(Patches {
                 file: fs.stat(&path)?.identity,
                 list: writes.patches,
-                // The journal that the patches come from, as it was when it was read.
                 source: (dir.join(FILE), stat),
             }));
         }

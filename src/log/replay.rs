@@ -1,8 +1,7 @@
 //! Replays stored batches into producer state and aborted transactions. It is used by recovery, by a read-only log that catches up with
 //! its files, and by the verification and repair of a log.
 //!
-//! A replay never rejects a batch, because the batch is already in the log. An irregular batch is reported as a *finding*, a line of the
-//! load report.
+//! A replay never rejects a batch, because the batch is already in the log. An irregular batch is reported as a finding.
 
 use std::collections::HashMap;
 
@@ -30,14 +29,13 @@ pub(super) fn apply(
     let mut replay = Replay::default();
     let completed = replay.batch(producers, header, marker, notes);
     replay.merge_into(producers);
-    completed
-        .filter(|txn| txn.is_aborted)
-        .map(|txn| AbortedTxn {
-            producer_id: txn.producer_id,
-            first_offset: txn.first_offset,
-            last_offset: txn.last_offset,
-            last_stable_offset: producers.transactions.last_stable_offset_at(&txn),
-        })
+    let txn = completed.filter(|txn| txn.is_aborted)?;
+    Some(AbortedTxn {
+        producer_id: txn.producer_id,
+        first_offset: txn.first_offset,
+        last_offset: txn.last_offset,
+        last_stable_offset: producers.transactions.last_stable_offset_at(&txn),
+    })
 }
 
 /// A transaction that has no commit or abort marker yet.
@@ -68,8 +66,8 @@ pub(super) fn open_txns(producers: &Producers) -> impl Iterator<Item = OpenTxn> 
 #[derive(Default)]
 pub(crate) struct TxnReplay {
     producers: Producers,
-    /// The number of producers that the last pruning has kept. It decides when the next pruning is due.
-    survivors: usize,
+    /// The number of producers that the last pruning has kept.
+    kept_producers: usize,
 }
 
 impl TxnReplay {
@@ -93,11 +91,11 @@ impl TxnReplay {
         self.producers.transactions.on_high_watermark(Offset::MAX);
         // Pruning visits every producer, so it waits until their number has doubled since the last time. The extra 1024 avoids frequent
         // pruning while there are only a few.
-        if self.producers() > 2 * self.survivors + 1024 {
+        if self.producers() > 2 * self.kept_producers + 1024 {
             // Pretend that it is the far future, with an expiration time of 0 ms. Every producer then expires, unless it has an open
             // transaction.
             self.producers.expire(TimestampMs(i64::MAX / 2), 0);
-            self.survivors = self.producers();
+            self.kept_producers = self.producers();
         }
         aborted
     }
@@ -157,8 +155,7 @@ impl Replay {
         control: Option<&Batch<'_>>,
         notes: &mut LoadNotes,
     ) -> Option<CompletedTxn> {
-        // `is_marker` looks only at the header. It rules out a control batch that has no producer id, or is far too large for a commit or
-        // abort marker (over 1 MiB). Such a batch is reported without being read.
+        // A control batch without a producer id, or far too large for a marker, is reported without being read.
         if header.attributes.is_control() && !control::is_marker(header) {
             notes.note(
                 FindingKind::Ignored,

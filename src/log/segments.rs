@@ -147,8 +147,7 @@ impl SegmentList {
     /// cached, so repeated lookups rarely examine a segment again. No segment after the result is examined.
     pub fn first_reaching(&self, target: TimestampMs) -> Result<Option<&Arc<Segment>>> {
         let segments = &self.0.segments;
-        // `known` is the number of segments that the cache covers.
-        let (known, mut largest) = {
+        let (cached_count, mut largest) = {
             let cached = self.0.max_timestamps.lock();
             let largest = cached.last().copied().unwrap_or(TimestampMs::NONE);
             if !cached.is_empty() && largest >= target {
@@ -156,21 +155,20 @@ impl SegmentList {
             }
             (cached.len(), largest)
         };
-        // The new entries for the cache. They are collected without its lock.
-        let mut more = Vec::new();
+        // These are collected without the cache's lock.
+        let mut new_entries = Vec::new();
         let mut found = None;
-        for (i, segment) in segments.iter().enumerate().skip(known) {
+        for (i, segment) in segments.iter().enumerate().skip(cached_count) {
             let mut max = segment.max_timestamp()?.timestamp;
             if max < target {
                 max = segment.proven_max_timestamp()?.timestamp;
             }
             // Entry `i` of the cache covers the segments `0..=i`, so no segment can be added after one that was left out.
-            let is_next = i == known + more.len();
+            let is_next = i == cached_count + new_entries.len();
             let is_closed = i + 1 < segments.len();
-            // `max.is_some()` is false for a segment without timestamps.
             if is_next && is_closed && max.is_some() {
                 largest = largest.max(max);
-                more.push(largest);
+                new_entries.push(largest);
             }
             if max >= target {
                 found = Some(segment);
@@ -179,8 +177,8 @@ impl SegmentList {
         }
         let mut cached = self.0.max_timestamps.lock();
         // Another thread may have extended the cache meanwhile.
-        if cached.len() == known {
-            cached.append(&mut more);
+        if cached.len() == cached_count {
+            cached.append(&mut new_entries);
         }
         debug_assert!(
             cached.is_empty() || cached.len() < segments.len(),

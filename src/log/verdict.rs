@@ -1,4 +1,4 @@
-//! Decides what happens to a log whose files are damaged. Loading, `klog repair` and `klog verify` all ask here.
+//! Decides what happens to a log whose files are damaged. Loading, `klog repair` and `klog verify` all use this module.
 //!
 //! The rule: if the files prove that synced records are missing or corrupt, the log is not served until somebody accepts the loss. What a
 //! crash alone can cause never needs that.

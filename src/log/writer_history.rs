@@ -10,8 +10,6 @@
 //! A *gap* is a range of offsets that the log has skipped, for example in a truncation. The file records gaps too, so that their offsets
 //! are not mistaken for lost or consumed records.
 //!
-//! Below, a *store* is klog's API for applications, and a *send* is an append through it.
-//!
 //! # Why an entry is synced before the first append
 //!
 //! A writer's entry is durable before its first record is written, so no crash leaves a record with another writer's id. That costs
@@ -21,19 +19,19 @@
 //!   the previous writer, and be mistaken for a removed record that had the same offset.
 //! - Renaming the file before its sync: power loss could destroy the whole history.
 //! - Keeping the entry in memory until the flush: killing the process would lose the entry, but not the records. A store would
-//!   report stored sends as lost, and readers in other processes would see the writer of an offset change.
+//!   report stored appends as lost, and readers in other processes would see the writer of an offset change.
 //! - Continuing the writer after a clean shutdown, or storing the next writer at that shutdown: a restored copy of the directory
 //!   would use the same id as the original, for different records.
 //! - One file for all logs: a copy of a single partition directory would not include it.
 //!
 //! # Running the syncs early
 //!
-//! So these syncs cannot be avoided, only run earlier. A store that does not sync each send runs them for all partitions when it declares
+//! So these syncs cannot be avoided, only run earlier. A store that does not sync each append runs them for all partitions when it declares
 //! or opens a topic ([`add_writer_early`]). On a slow disk it runs them in parallel. If the file cannot be written at that time, opening
-//! the topic still succeeds, because the application may only want to consume. The first send then reports the error. But a failed sync
+//! the topic still succeeds, because the application may only want to consume. The first append then reports the error. But a failed sync
 //! of the directory starts a recovery, as it always does.
 //!
-//! For the same reason, a store runs two other kinds of sync before the first send needs them. Their code is not in this file.
+//! For the same reason, a store runs two other kinds of sync before the first append needs them. Their code is not in this file.
 //! - The checkpoint of the first leader epoch. For a new log, it is written before the flush that creates the log, and that flush syncs
 //!   it. If the log is still empty at the next startup, loading drops the epoch. Declaring the topic then stores it again, with two
 //!   more syncs.
@@ -138,10 +136,9 @@ pub(super) fn add_writer_early(local: &LocalLog, end: Offset) -> Result<()> {
     }
     let dir = local.dir();
     let content = with_new_writer(local, &[end])?;
-    // `replace_file_unnamed` syncs and renames the new file, but does not sync the directory. That sync is a separate step here, so
-    // that only its error goes to `record_error`, which takes the log directory offline.
+    // The directory is synced separately, so that only that error takes it offline.
     let replaced = replace_file_unnamed(local.fs(), &dir.join(FILE), &content);
-    // Clear the log's cached copy of the history, which is part of its "identity". The file may have changed even after an error.
+    // The file may have changed even after an error.
     local.forget_identity();
     replaced?;
     local.fs().sync_dir(&dir).map_err(|e| local.record_error(e))
@@ -154,7 +151,7 @@ fn add(local: &LocalLog, starts: &[Offset]) -> Result<()> {
     }
     let content = with_new_writer(local, starts)?;
     let stored = replace_file(local.fs(), &local.dir().join(FILE), &content);
-    // Clear the log's cached copy of the history. The file may have changed even after an error.
+    // The file may have changed even after an error.
     local.forget_identity();
     stored.map_err(|e| local.record_error(e))
 }

@@ -3,13 +3,7 @@
 //! Every append enters through [`Log::append_records`] or [`Log::append_encoded`], which validate without a lock. [`Log::write`] then
 //! repeats one attempt under the append lock until it succeeds, or until [`Log::recover`] gives up. The flush follows without the lock.
 //!
-//! A log directory keeps a *reserve* of space for the writes that free space, such as tombstones. The *rank* of a write says how much of
-//! that space it may use; an append starts with the lowest, `Plain`. The *listener* is the manager's set of hooks (`link.rs`).
-//!
-//! On a full disk without a size limit, a batch of tombstones may instead *borrow* the space of a small reserve file (`space.rs`).
-//!
-//! Before the first append after loading, `prepare_append` lowers any consumer group position that is beyond the log end offset.
-//! The group would otherwise skip the new records. That step may block.
+//! The *listener* is the manager's set of hooks (`link.rs`). `space.rs` says how an append finds space.
 
 use crate::config::{LogConfig, TimestampType};
 use crate::error::{Error, ErrorKind, Result};
@@ -166,9 +160,8 @@ impl Log {
         if !has_open_txn {
             return append();
         }
-        // This marker ends an open transaction, and must not be rejected for lack of space. Consumers cannot read past an open
-        // transaction, and retention may be waiting for them, so a full log could stay full. `essential` lets the append use the whole
-        // reserve.
+        // This marker must not be rejected for lack of space. Consumers cannot read past an open transaction, and retention may be waiting
+        // for them, so a full log could stay full.
         self.essential(append)
     }
 
@@ -244,7 +237,6 @@ impl Log {
             };
             return self.write(incoming, TimestampMs::NONE, config, context);
         }
-        // A leader append. `Assigned` means that the batch gets its offsets and its leader epoch under the append lock.
         let now = self.now();
         let mut validated = validation::validate_leader(bytes, &analysis, origin, config, now)
             .inspect_err(|e| self.counters.refused(e, size_bytes))?;
@@ -268,18 +260,17 @@ impl Log {
     ) -> Result<AppendResult> {
         let options = context.options;
         let is_synced = options.durability == WriteDurability::Synced;
-        // `i64::MAX` means that `flush.messages` is not set.
-        let may_flush = is_synced || config.flush_messages < i64::MAX;
+        let has_flush_messages = config.flush_messages < i64::MAX;
+        let may_flush = is_synced || has_flush_messages;
         // A non-blocking append can wait neither for a flush, nor for the work that precedes the first append or follows a roll.
         if context.blocking == Blocking::Refused && (may_flush || self.needs_preparation()) {
             return Err(would_block(&self.local));
         }
         self.prepare_append()?;
         if may_flush {
-            // Sync a changed `klog.properties` (the log's stored configuration) before the write, so that a failure leaves the log
-            // unchanged. Otherwise the flush would store the file, and could fail when the records are already appended.
+            // Sync a changed `klog.properties` before the write. Otherwise the flush would store the file, and could fail when the records
+            // are already appended.
             while let Err(error) = self.flusher.sync_properties() {
-                // If the file did not fit, the manager frees space and the loop tries again. The request adds no bytes of records.
                 self.retry_if_space_is_freed(error, Need::of(self, Request::of(0)))?;
             }
         }
@@ -363,8 +354,6 @@ impl Log {
         admitted: Option<Admitted>,
         retry: &mut Retry,
     ) -> Result<()> {
-        // A segment swap or a truncation that has failed halfway rejects appends until it is completed. `retry_if_resumed` returns `Ok` if
-        // that was the cause and it has now completed the operation.
         let Err(error) = self.retry_if_resumed(error) else {
             return Ok(());
         };
@@ -376,7 +365,6 @@ impl Log {
             *retry = Retry::new(admitted, Some(borrowing));
             return Ok(());
         }
-        // For a lack of space, `find_space` raises the rank or frees space. It returns any other error, which ends the append.
         let callers_rank = admitted.map(|write| write.rank);
         retry.rank = self.find_space(error, incoming, retry.rank, callers_rank, &retry.losses)?;
         Ok(())
@@ -469,7 +457,7 @@ impl Log {
             ..BatchOptions::default()
         };
         if let Some(producer) = options.producer {
-            check_stamp(&producer)?;
+            check_producer_stamp(&producer)?;
             batch.producer_id = producer.id;
             batch.producer_epoch = producer.epoch;
             batch.base_sequence = producer.base_sequence;
@@ -493,8 +481,7 @@ impl Log {
         self.writer.lock().store_first_epoch()
     }
 
-    /// Whether the next append must first add an entry to the *writer history* (`klog.writers`), as it must after loading and after
-    /// a truncation. That file records where appends resumed, so that a reused offset can be detected. Adding an entry costs syncs.
+    /// Whether the next append must first add an entry to the writer history, which costs syncs.
     pub(crate) fn lacks_writer(&self) -> bool {
         self.writer.lock().lacks_writer()
     }
@@ -512,9 +499,6 @@ impl Log {
     }
 
     /// Runs the sync that an attempt has asked for. The caller does not hold the append lock.
-    ///
-    /// `FlushFirst` syncs segments and directory entries. `PrepareFirst` prepares a *deferred* roll, one that does not wait for the sync of
-    /// the old segment. `Done` and `Deferred` report a step that is already complete, so they need no sync.
     pub(super) fn take_step(&self, step: RollStep) -> Result<()> {
         match step {
             RollStep::FlushFirst => self.flusher.flush_before_append(),
@@ -536,7 +520,7 @@ impl Log {
     }
 }
 
-fn check_stamp(producer: &ProducerStamp) -> Result<()> {
+fn check_producer_stamp(producer: &ProducerStamp) -> Result<()> {
     if producer.id.0 >= 0 && producer.epoch >= 0 && producer.base_sequence >= 0 {
         return Ok(());
     }

@@ -1,6 +1,4 @@
-//! An *atomic write* appends to several logs of one directory, all or nothing. It usually syncs only the *journal*, the directory's
-//! write-ahead log, which the next startup replays into the segments. `manager/atomic.rs` has the queue of writes, and this file works on
-//! the logs.
+//! Runs an atomic write on the logs of one directory. It usually syncs only the journal. `manager/atomic.rs` has the queue of writes.
 //!
 //! 1. The calling thread validates and encodes its records. If the write also commits offsets, the thread syncs the consumed records. It
 //!    then joins the directory's queue.
@@ -19,7 +17,6 @@
 //! - A log's *tail* is its last records that are neither synced nor in the journal. A replay writes the share directly after them, so
 //!   losing them would leave a hole. The entry *carries* (includes) a short tail; for a long one, step 3 syncs the segment instead.
 //! - A *witness* is a callback of the caller that receives the assigned offsets before step 4, and may still reject the write.
-//! - The *rank* of a write says how much of the directory's reserved space it may use. `Plain` writes use none.
 //!
 //! The append locks are held across the sync of step 4, because the entry names the position of each batch. The batches cannot be
 //! written to the segments before the sync, because a power cut could then keep only some of them. A later append must follow them in
@@ -161,11 +158,8 @@ impl Log {
 
     /// Runs the work that may sync and must precede an atomic write to this log. The caller holds no lock.
     pub(crate) fn prepare_atomic(&self) -> Result<()> {
-        // Complete a segment swap or a truncation that has failed halfway.
         self.resume()?;
-        // After loading, lower any consumer group position that is beyond the log end offset.
         self.prepare_append()?;
-        // Store a changed `klog.properties`, the log's configuration.
         self.flusher.sync_properties()
     }
 }
@@ -173,7 +167,6 @@ impl Log {
 /// What a group of writes adds to one log.
 struct Share<'l> {
     log: &'l Log,
-    /// The log's append lock.
     writer: WriterGuard<'l>,
     /// The new batches, one after another, with their offsets assigned.
     bytes: Vec<u8>,
@@ -210,7 +203,7 @@ impl Share<'_> {
     }
 
     /// Adds the share to a journal entry, with the log's identity, by which a replay recognizes the log. `identity` is a scratch buffer.
-    fn describe(&self, entry: &mut Vec<u8>, identity: &mut String) -> Result<()> {
+    fn add_to_entry(&self, entry: &mut Vec<u8>, identity: &mut String) -> Result<()> {
         let dir = self.log.dir();
         let segment = self.writer.active();
         let Some(found) = self.log.identity()? else {
@@ -248,7 +241,7 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
         .flatten()
         .map(|item| Arc::clone(&item.log))
         .collect();
-    logs.sort_by(|a, b| order(a).cmp(&order(b)));
+    logs.sort_by(|a, b| lock_order_key(a).cmp(&lock_order_key(b)));
     logs.dedup_by_key(|log| Arc::as_ptr(log));
     debug_assert!(
         logs.iter()
@@ -257,8 +250,7 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
     );
     // If a log needs a sync before it can take its share, all locks are released, the sync runs, and the attempt starts again.
     loop {
-        let mut shares = assign(&logs, writes)?;
-        // Logs with only a condition get no batch, but stay locked too.
+        let mut shares = lock_and_assign(&logs, writes)?;
         let mut written: Vec<_> = shares
             .iter_mut()
             .filter(|share| !share.headers.is_empty())
@@ -268,7 +260,7 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
             // No write has a batch, and all conditions hold.
             break;
         };
-        // Roll the logs that need it. `Again` names a step, such as a sync, that a log needs first and that must run without the locks.
+        // A log may first need a step, such as a sync, that must run without the locks.
         let mut steps = Vec::new();
         for share in &mut written {
             let step = share.writer.prepare_atomic(
@@ -287,8 +279,8 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
         if steps.is_empty() {
             let health = Arc::clone(&claim.health);
             announce(writes)?;
-            // If `commit` fails and the directory is still online (`check` succeeds), report to the witnesses that the offsets were not
-            // used. If it is offline, the announcement stands: the write may be in the journal, and no other write can reuse its offsets.
+            // If the directory has gone offline, the announcement stands: the write may be in the journal, and no other write can reuse
+            // its offsets.
             commit(&mut written, claim).inspect_err(|_| {
                 if health.check().is_ok() {
                     retract(writes);
@@ -296,7 +288,6 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
             })?;
             break;
         }
-        // Release the claimed space and the append locks.
         drop((claim, shares));
         for (log, at, step) in steps {
             log.take_step(step).map_err(|e| Refusal::of(at, e))?;
@@ -351,12 +342,15 @@ fn retract(writes: &[Vec<&mut WriteItem>]) {
 }
 
 /// The order in which logs are locked. It includes the address, because a deleted log and its successor have the same partition.
-fn order(log: &Log) -> impl Ord {
+fn lock_order_key(log: &Log) -> impl Ord {
     (log.partition(), std::ptr::from_ref(log))
 }
 
 /// Locks the logs, checks the conditions and gives each batch its offsets.
-fn assign<'l>(logs: &'l [Arc<Log>], writes: &mut [Vec<&mut WriteItem>]) -> Outcome<Vec<Share<'l>>> {
+fn lock_and_assign<'l>(
+    logs: &'l [Arc<Log>],
+    writes: &mut [Vec<&mut WriteItem>],
+) -> Outcome<Vec<Share<'l>>> {
     let writers = Writer::lock_all(logs.iter().map(|log| &*log.writer));
     let new = |(log, writer): (&'l Arc<Log>, _)| Share {
         log,
@@ -367,8 +361,8 @@ fn assign<'l>(logs: &'l [Arc<Log>], writes: &mut [Vec<&mut WriteItem>]) -> Outco
         last: (0, 0),
     };
     let mut shares: Vec<_> = logs.iter().zip(writers).map(new).collect();
-    // The index of a log's share. `logs` is sorted by `order`.
-    let index = |log: &Log| logs.partition_point(|other| order(other) < order(log));
+    let index =
+        |log: &Log| logs.partition_point(|other| lock_order_key(other) < lock_order_key(log));
     // The conditions of a write see the batches of the earlier writes, but none of its own. So all are checked before its first batch
     // gets offsets.
     for (write, items) in writes.iter_mut().enumerate() {
@@ -376,7 +370,6 @@ fn assign<'l>(logs: &'l [Arc<Log>], writes: &mut [Vec<&mut WriteItem>]) -> Outco
             if item.expected_end.is_none() {
                 continue;
             }
-            // `check_expected_end` takes the expected offset from the options of an append.
             let options = AppendOptions {
                 expected_log_end: item.expected_end,
                 ..AppendOptions::default()
@@ -425,23 +418,24 @@ fn find_tails(shares: &mut [&mut Share<'_>], rank: Rank) -> Outcome<()> {
     let health = first.log.dir_health();
     let own_bytes: u64 = shares.iter().map(|share| share.bytes.len() as u64).sum();
     let journal_share = health.space().journal_bytes() / JOURNAL_PER_CARRIED_BYTE;
-    // How many more bytes of tails the entry may carry. `find_tail` chooses a sync of the segment for a tail that is longer.
-    let mut left = CARRIED_BYTES_MAX
+    let mut carry_bytes_left = CARRIED_BYTES_MAX
         .min(journal_share)
         .saturating_sub(own_bytes);
     if rank != Rank::Plain || health.is_full() {
-        left = 0;
+        carry_bytes_left = 0;
     }
     for share in shares {
-        share.tail = share.writer.find_tail(left).map_err(|e| share.refusal(e))?;
-        left -= share.tail.carried().len() as u64;
+        share.tail = share
+            .writer
+            .find_tail(carry_bytes_left)
+            .map_err(|e| share.refusal(e))?;
+        carry_bytes_left -= share.tail.carried().len() as u64;
     }
     Ok(())
 }
 
 /// The space of a whole write, which is set aside before any of its logs rolls.
 struct Claim {
-    /// The shared state of the log directory, which accounts for its space.
     health: Arc<DirHealth>,
     /// What all shares and the journal entry need together.
     request: Request,
@@ -463,28 +457,23 @@ impl Claim {
             rank,
             ..Request::default()
         };
-        // The bytes that the journal entry has besides the new batches.
-        let mut descriptions = 0;
+        let mut entry_overhead = 0;
         for share in &mut *shares {
-            let checked =
-                share
-                    .writer
-                    .check_atomic(&share.bytes, &share.headers, &share.log.local.config());
-            checked.map_err(|e| share.refusal(e))?;
+            share
+                .writer
+                .check_atomic(&share.bytes, &share.headers, &share.log.local.config())
+                .map_err(|e| share.refusal(e))?;
             let own = share.request();
             request.bytes += own.bytes;
-            // `rolls` counts the segments that may be started. `rewrite` is the most bytes that a later compaction or segment split may
-            // have to copy. It describes one segment, so it is a maximum and not a sum.
             request.rolls += own.rolls;
+            // A rewrite copies one segment at a time, so this is a maximum and not a sum.
             request.rewrite = request.rewrite.max(own.rewrite);
-            descriptions += PART_BYTES_MAX + share.log.partition().topic.len();
-            descriptions += share.tail.carried().len();
+            entry_overhead += PART_BYTES_MAX + share.log.partition().topic.len();
+            entry_overhead += share.tail.carried().len();
         }
         let entry = health
             .journal()
-            .request_for(request.bytes + descriptions as u64);
-        // For the journal, `bytes` is how much its file must grow, `transient` is the part of that growth which is freed after the write,
-        // and `reused` is the file's present size.
+            .request_for(request.bytes + entry_overhead as u64);
         request.bytes += entry.bytes;
         request.transient = entry.transient;
         request.reused = entry.reused;
@@ -492,8 +481,7 @@ impl Claim {
             request,
             ..Refusal::of(at, health.record_error(e))
         })?;
-        // A later compaction or segment split may have to copy these batches. Raise each log's *demand*, the space that the directory
-        // keeps free for such a copy.
+        // A later compaction or segment split may have to copy these batches.
         if request.rewrite > 0 {
             for share in shares {
                 let rewrite = share.request().rewrite;
@@ -532,7 +520,7 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
     journal::begin_entry(&mut entry);
     for share in &*shares {
         share
-            .describe(&mut entry, &mut identity)
+            .add_to_entry(&mut entry, &mut identity)
             .map_err(|e| share.refusal(e))?;
     }
     if entry.len() as u64 > ENTRY_BYTES_MAX {
@@ -559,7 +547,6 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
                 .map_err(|e| share.refusal(e))
         })
         .collect();
-    // The zeros now occupy the space of the batches. The rest of the claim is needed until the journal entry is written.
     claim.release(batch_bytes as u64);
     // Step 4, unless step 3 has failed: write and sync the entry.
     let committed = prepared.and_then(|open| {
@@ -582,7 +569,7 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
     }
     // The file descriptors stay open until the batches are written.
     let _open = committed?;
-    // Step 5. The write is committed and cannot be undone, so after a failure `fail` takes the directory offline.
+    // Step 5. The write is committed and cannot be undone, so a failure takes the directory offline.
     for share in &mut *shares {
         share.writer.store_journaled(&share.bytes).map_err(|e| {
             let text =
@@ -590,14 +577,13 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
             health.fail(Error::new(ErrorKind::KafkaStorage, text))
         })?;
     }
-    // The logs are published one by one. `publishing` holds a lock meanwhile, so that a reader can wait until all are visible.
+    // The logs are published one by one, under a lock on which a reader can wait until all are visible.
     health.publishing(|| {
         for share in shares {
             let end = share.end();
             share.writer.publish_journaled(&share.headers, end);
         }
     });
-    // Shrink the journal file to its normal size, if an oversized entry has grown it.
     journal.trim();
     Ok(())
 }

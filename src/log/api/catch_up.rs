@@ -88,8 +88,7 @@ impl Log {
                 self.roll_for_upkeep()?;
             }
         }
-        // The source has accepted these batches, so limits that were lowered since must not reject them. `make_mut` changes the limits for
-        // this append only.
+        // The source has accepted these batches, so limits that were lowered since must not reject them. Only this append sees the change.
         if found > config.segment_bytes as usize {
             // This is a single batch that is larger than `segment.bytes`. It gets a segment of its own.
             Arc::make_mut(&mut config).segment_bytes = u32::try_from(found).unwrap_or(u32::MAX);
@@ -100,7 +99,6 @@ impl Log {
         }
         let options = AppendOptions {
             origin: Origin::Replication,
-            // Accept a batch even if its leader epoch is below the copy's latest.
             epoch_rule: LeaderEpochRule::TakeAny,
             ..AppendOptions::default()
         };
@@ -111,7 +109,6 @@ impl Log {
     /// If `source` ends with an empty segment after an offset gap, gives this copy the same segment, so that both logs load with the
     /// same log end offset.
     pub(crate) fn copy_last_gap(&self, source: &Log) -> Result<()> {
-        // The base offset of the source's active segment.
         let base = source.ends().0.segment_base;
         if base <= self.end_offset() {
             return Ok(());
@@ -167,10 +164,9 @@ fn read_at(log: &Log, from: Offset, max_bytes: usize, buffer: &mut Vec<u8>) -> R
         match log.read(from, buffer, &options) {
             Err(e) if e.kind() == ErrorKind::BufferTooSmall => {
                 // For this error, the position is the size that the buffer needs.
-                let needed = e.position().and_then(|bytes| usize::try_from(bytes).ok());
-                match needed.filter(|&needed| needed > buffer.len()) {
-                    Some(needed) => buffer.resize(needed, 0),
-                    None => return Err(e),
+                match e.position().and_then(|bytes| usize::try_from(bytes).ok()) {
+                    Some(needed) if needed > buffer.len() => buffer.resize(needed, 0),
+                    _ => return Err(e),
                 }
             }
             other => return Ok(other?.bytes),

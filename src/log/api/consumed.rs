@@ -11,9 +11,7 @@ use crate::types::Offset;
 impl Log {
     /// Returns the offset to commit, and the identity of the records below it. Returns `None` unless the log is read-only.
     ///
-    /// The *identity* is stored with a commit, and shows later whether the offset still refers to the same records. It describes them as
-    /// of the last refresh, when this process last read the log's state from disk. The process that owns the log may have replaced them
-    /// since.
+    /// The identity describes the records as of the last refresh. The owner may have replaced them since.
     ///
     /// The returned offset is normally `offset`. `truncations` is an earlier value of the log's truncation counter. If a truncation since
     /// then has removed records below `offset`, the first removed offset is returned instead.

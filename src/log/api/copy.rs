@@ -100,10 +100,10 @@ fn copy_file(
     let mut position = 0;
     loop {
         let read = source.read_at(&mut buffer, position)?;
-        let Some(chunk) = buffer.get(..read).filter(|chunk| !chunk.is_empty()) else {
+        if read == 0 {
             break;
-        };
-        target.write_at(chunk, position)?;
+        }
+        target.write_at(&buffer[..read], position)?;
         position += read as u64;
     }
     if let Some(latest) = cap {

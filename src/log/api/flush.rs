@@ -1,4 +1,4 @@
-//! The methods that flush, roll and close a log, and that store its `klog.properties`, the file with its configuration.
+//! The methods that flush, roll and close a log, and that store its `klog.properties`.
 //!
 //! `klog_append_many`, `klog_flush_all` and the manager's close start the write-back of all their logs before they sync the first one.
 //! If the last sync was slow, the syncs run in parallel threads.
@@ -37,7 +37,6 @@ impl Log {
         Self::start_flushes(logs.iter());
         let mut outcomes = Vec::with_capacity(logs.len());
         while let Some(log) = logs.get(outcomes.len()) {
-            // Use threads if at least two logs are left, and if the manager may start threads and its last sync was slow.
             if outcomes.len() + 1 < logs.len() && log.local.shared().overlaps_syncs() {
                 let rest: Vec<_> = (outcomes.len()..logs.len()).collect();
                 let run = |&at: &usize| flush(at, &logs[at]);
@@ -70,7 +69,6 @@ impl Log {
     /// takes the log directory offline, because the content of the disk is then unknown.
     pub fn flush_to(&self, upto: Offset) -> Result<()> {
         self.local.check_changeable()?;
-        // The second argument is the limit for the recovery point.
         self.flusher.flush(upto, upto)
     }
 
@@ -97,11 +95,8 @@ impl Log {
         self.flusher.flush_scheduled()
     }
 
-    /// Does the background work for *deferred* rolls, which start a new segment without waiting for the sync of the old one. Normally
-    /// this syncs the old segments.
-    ///
-    /// A deferred roll needs the *roll marker*, the file that tells recovery which segments may be unsynced. If an append has requested
-    /// that file, this call only creates it.
+    /// Does the background work for deferred rolls: syncs the old segments or, if an append has requested the roll marker, only creates
+    /// that file.
     pub(crate) fn sync_deferred_rolls(&self) -> Result<()> {
         self.flusher.sync_deferred_rolls()
     }
@@ -110,8 +105,8 @@ impl Log {
     /// processes can skip its synced part. A failure is not returned, because they then only have to scan more of the segment. A failure
     /// that may have lost data still takes the directory offline.
     pub(crate) fn summarize(&self) {
-        // `position` is the size of the active segment.
-        if self.published.ends().0.position >= crate::log::writer::SUMMARY_BYTES_MIN
+        let active_bytes = self.published.ends().0.position;
+        if active_bytes >= crate::log::writer::SUMMARY_BYTES_MIN
             && let Err(error) = self.flusher.summarize()
         {
             drop(self.local.record_error(error));
@@ -200,11 +195,9 @@ impl Log {
             self.abandon();
             return Ok(());
         }
-        // Complete a segment swap or a truncation that has failed halfway. If that fails, `flusher.close` below fails too, and the error
-        // from here is returned as the cause.
+        // If this fails, `flusher.close` fails too, and this error is returned as the cause.
         let resumed = self.resume();
-        // The key index finds records by key. If its files reflect another version of the log, they may still have the keys of removed
-        // records, so they are deleted.
+        // Outdated files of the key index may still have the keys of removed records.
         if self.key_files.is_outdated(self.version()) {
             self.key_files.discard();
         }
@@ -212,8 +205,7 @@ impl Log {
         self.flusher
             .close()
             .map_err(|e| resumed.err().unwrap_or(e))?;
-        // Add the new segments to the manifest, the file that lists the log's segments. A closed log normally does not write that file.
-        // `was_open` allows it for the call that has just closed the log, but not for a repeated close.
+        // Only the call that has just closed the log may still write the manifest.
         self.remover.list_new_segments(was_open);
         Ok(())
     }
@@ -222,7 +214,6 @@ impl Log {
     #[doc(hidden)]
     pub fn abandon(&self) {
         self.local.mark_closed();
-        // Only a read-only log has a refresher, which watches its files for another process's changes.
         if let Some(refresher) = &self.refresher {
             refresher.stop_watching();
         }

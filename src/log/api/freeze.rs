@@ -26,8 +26,7 @@ pub struct Frozen<'l> {
     log: &'l Log,
     /// Excludes flushes, which would sync files that the move is about to abandon.
     _flush: FlushGuard<'l>,
-    /// The lock of the log's *manifest*, the file that lists its segments. It keeps other threads from writing that file while the
-    /// directory is renamed. The value inside the lock is not used here.
+    /// Keeps other threads from writing the manifest while the directory is renamed.
     _manifest: crate::io::sync::MutexGuard<'l, Option<Offset>>,
 }
 
@@ -42,10 +41,7 @@ impl Log {
             _flush: flush,
             _manifest: self.remover.freeze_manifest(),
         };
-        // Writes that span several logs are first stored in the log directory's *journal*, a write-ahead log. After a crash, startup
-        // replays the journal into the segments. It must not do that to segments that have been moved or deleted.
-        // `leave_journal` syncs the journaled writes to the segments below an offset, so that they are never replayed. `Offset::MAX`
-        // selects all segments of this log.
+        // After a crash, the journal must not be replayed into segments that have been moved or deleted.
         self.local.leave_journal(Offset::MAX).map(|()| frozen)
     }
 
@@ -127,8 +123,7 @@ impl Frozen<'_> {
     pub fn switch_to_copy(&self, copy: Log) {
         // Closing the copy has synced all records. That counts as a flush, so the interval of `flush.ms` starts again.
         self.log.flusher.note_flushed();
-        // The *retired* files are the `.deleted` files that wait for their delayed deletion. They are in the old directory, which the
-        // move deletes as a whole, so the log no longer has to track them.
+        // The retired files are in the old directory, which the move deletes as a whole.
         self.log.remover.forget_retired();
         self.log
             .writer
@@ -140,8 +135,7 @@ impl Frozen<'_> {
     pub fn mark_deleted(&self) {
         let mut writer = self.log.writer.lock_frozen();
         self.log.local.mark_deleted();
-        // A log's *demand* is the space that its log directory keeps free for it, for example to compact a segment. A deleted log needs
-        // no such space, so this sets its demand to zero.
+        // A deleted log has no demand.
         writer.update_demand();
         self.log.published.wake_all();
     }

@@ -331,7 +331,6 @@ impl Log {
                 "the leader epoch {epoch} at offset {start_offset}: neither may be negative"
             )));
         }
-        // Complete a segment swap or a truncation that has failed halfway, because the log rejects changes until then.
         self.resume()?;
         let mut writer = self.writer.lock();
         writer.check_writable()?;
@@ -340,9 +339,8 @@ impl Log {
         assigned.map_err(|e| self.local.record_error(e))
     }
 
-    /// Reads the writer history from the disk. That file records where appends resumed after loading or a truncation, so that a
-    /// reused offset can be detected. For a read-only log the result can be newer than the rest of its state, which changes only when it
-    /// is refreshed.
+    /// Reads the writer history from the disk. That file records where appends resumed after loading or a truncation, so that a reused
+    /// offset can be detected. For a read-only log the result can be newer than its last refresh.
     #[doc(hidden)]
     pub fn writer_history(&self) -> Result<WriterHistory> {
         writer_history::load(&self.local)

@@ -3,9 +3,9 @@
 //! A *position* is a consumer group's committed offset in this log. The groups in `klog.retention.groups` *hold* records: retention by age
 //! keeps what they have not consumed.
 //!
-//! A *store* (klog's `Store` API) can set a strict maximum age for a topic. The log then has the rule `has_strict_max_age`, and retention
-//! by age deletes unconsumed records too. Only a *dead job* delays that. It is a record of a work queue whose processing has failed for
-//! good, and of which there is no dead letter (a copy in another topic) yet.
+//! A store can set a strict maximum age for a topic (`has_strict_max_age`). Retention by age then deletes unconsumed records too. Only a
+//! *dead job* delays that: a record of a work queue whose processing has failed for good, and of which there is no dead letter (a copy in
+//! another topic) yet.
 
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -64,8 +64,7 @@ pub(crate) trait LogListener: Debug + Send + Sync {
     /// The program has called [`Log::roll`].
     fn rolled_by_program(&self, log: &Log);
 
-    /// A write has failed with `error`. If that is a lack of space, frees some. Returns the rank for the next attempt (how much reserved
-    /// space it may use), or the final error.
+    /// A write has failed with `error`. If that is a lack of space, frees some. Returns the rank for the next attempt, or the final error.
     fn free_space(&self, error: Error, need: Need<'_>) -> Result<Rank>;
 
     /// An append has stored records that are older than `retention.ms`, which is `limit_ms`. Only the first such append calls this.
@@ -83,7 +82,7 @@ pub(crate) struct Link {
     /// Whether [`Log::prepare_append`] has work to do: before the first append, and after a roll that needs retention at once.
     needs_preparation: AtomicBool,
     /// One thread holds this while it runs that retention, and the other appends wait for it.
-    gate: Mutex<()>,
+    retention_lock: Mutex<()>,
     /// Set only for a log of a read-only manager.
     owner: OnceLock<Arc<dyn OwnerDirs>>,
     /// Whether the log has reported an append of expired records.
@@ -145,8 +144,7 @@ impl Log {
         self.local.identity(|| identity::read(&self.local))
     }
 
-    /// Replaces a corrupt writer history (`klog.writers`) with a valid file that records the loss. The history is a part of the log's
-    /// identity, which offset commits refer to.
+    /// Replaces a corrupt writer history with a valid file that records the loss.
     ///
     /// The replacement matters to a consumer in another process, which reads the file again only once it has been replaced. Without it,
     /// that consumer's commits would keep referring to the lost history, and would be ignored.
@@ -207,7 +205,7 @@ impl Log {
     /// Runs the retention for which appends are waiting, or waits for the thread that does. The caller holds no lock of a log.
     pub(crate) fn retain_if_urgent(&self) {
         if self.needs_preparation() && !self.link.needs_rewind.load(Ordering::SeqCst) {
-            let _one_at_a_time = self.link.gate.lock();
+            let _one_at_a_time = self.link.retention_lock.lock();
             if self.needs_preparation() {
                 self.notify_listener(|listener| listener.before_appends(self));
                 self.link.needs_preparation.store(false, Ordering::SeqCst);
@@ -233,7 +231,6 @@ impl Log {
         {
             self.notify_listener(|listener| listener.before_first_append(self));
             while let Err(error) = consumers.rewind_to_end(self) {
-                // Storing the lowered positions may fail for lack of space. The manager then frees some, and the loop tries again.
                 self.retry_if_space_is_freed(error, Need::of(self, Request::of(0)))?;
             }
             self.link.needs_rewind.store(false, Ordering::SeqCst);
@@ -251,8 +248,7 @@ impl Log {
             let position = consumers.position(self, group);
             position.is_ok_and(|position| position >= Some(offset))
         };
-        // `has_passed` is a cheap first check of positions that may not be durable yet. `first_unconsumed` repeats it with the durable
-        // positions, and comes last because it costs a sync.
+        // Check the cheap positions first, because the durable ones cost a sync.
         !config.retention_groups.is_empty()
             && config.retention_groups.iter().all(has_passed)
             && self.first_unconsumed() >= offset
@@ -309,7 +305,6 @@ impl Log {
         };
         let start = self.start_offset();
         let end = self.end_offset();
-        // `from_floor` returns the segments from the one that holds `start` on. That one ends where the second begins.
         let first_end = self
             .segments()
             .from_floor(start)
@@ -336,9 +331,10 @@ impl Log {
 
     /// Returns a sentence for an error message about the group that holds records, if there is one.
     pub(crate) fn describe_hold(&self) -> Option<String> {
-        let (position, group) = self
-            .holding_group()
-            .filter(|(position, _)| *position < self.end_offset())?;
+        let (position, group) = self.holding_group()?;
+        if position >= self.end_offset() {
+            return None;
+        }
         Some(format!(
             "klog.retention.groups keeps the records from offset {position} for group {group}"
         ))
@@ -350,9 +346,10 @@ impl Log {
         if start <= self.start_offset() {
             return None;
         }
-        let (position, group) = self
-            .slowest_group()
-            .filter(|(position, _)| *position < start)?;
+        let (position, group) = self.slowest_group()?;
+        if position >= start {
+            return None;
+        }
         // With `has_strict_max_age`, a size limit never deletes unconsumed records. The cause must then be the maximum age, not `key`.
         let key = if self.config().rules.has_strict_max_age {
             "the maximum age"
@@ -368,9 +365,7 @@ impl Log {
     /// Adds to a metric the offsets that were just deleted although a group in `klog.retention.groups` had not consumed them. Each call
     /// that may raise the log start offset must pass its `outcome` through here, even a failure. `outcome` is returned unchanged.
     pub(super) fn count_unread<T>(&self, outcome: T) -> T {
-        // The offsets that the log start offset has passed since the last call.
-        let deleted = self.published.take_passed();
-        if let Some(deleted) = deleted
+        if let Some(deleted) = self.published.take_passed()
             && let Some(consumers) = self.link.consumers.get()
         {
             let position = |group: &String| consumers.position(self, group).ok().flatten();

@@ -1,16 +1,14 @@
 //! The methods that read a log. `read/mod.rs` does the reading, without a lock. This file repeats a read that a truncation or a
 //! deletion has overlapped, so that every result describes one state of the log.
 //!
-//! A *read-only* log shows a directory that another process writes. It learns of that process's changes only when it is *refreshed*, so a
-//! read that fails on such a log is repeated after a refresh.
+//! A read that fails on a read-only log is repeated after a refresh.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::txn_index::AbortedTxn;
-use crate::log::read::Corrections;
-use crate::log::read::HeaderCheck;
+use crate::log::read::{Corrections, HeaderCheck};
 use crate::log::{Log, ReadOptions, ReadResult, SegmentList, TimeTarget, View};
 use crate::segment::RecordTime;
 use crate::types::{Offset, TimestampMs};
@@ -98,7 +96,7 @@ impl Log {
         self.reader.index_corrections(segments, offsets)
     }
 
-    /// Returns the first range within `offsets` whose records were dropped by *salvage*, the repair that removes corrupt batches.
+    /// Returns the first range within `offsets` whose records were dropped by salvage.
     pub(crate) fn first_salvaged(&self, offsets: &Range<Offset>) -> Result<Option<Range<Offset>>> {
         self.consistently(|| self.reader.find_salvaged(offsets))
     }
@@ -161,7 +159,7 @@ impl Log {
     }
 
     /// Whether a read may have failed because it saw an outdated state of the log. A concurrent deletion or truncation looks like a
-    /// missing file or corrupt data. A read-only log (one with a `refresher`) may also not know the latest appends yet.
+    /// missing file or corrupt data. A read-only log may also not know the latest appends yet.
     #[cold]
     fn may_be_stale(&self, error: &Error) -> bool {
         // An offset that is out of range, but not below the log start offset, is beyond the known end.
@@ -181,14 +179,8 @@ impl Log {
             let result = read();
             let may_be_stale = result.as_ref().is_err_and(|e| self.may_be_stale(e));
             let has_newer_list = may_be_stale && !Arc::ptr_eq(&list, &self.segments());
-            // The result is final if all three hold:
-            // - No truncation overlapped the read.
-            // - The read did not fail on a segment list that has been replaced since.
-            // - No refresh could cure the failure. `refresh_for_read` refreshes a read-only log, and returns whether to read again.
-            if self.published.is_unchanged_since(truncations)
-                && !has_newer_list
-                && !(may_be_stale && self.refresh_for_read(&mut refreshes)?)
-            {
+            let is_current = self.published.is_unchanged_since(truncations) && !has_newer_list;
+            if is_current && !(may_be_stale && self.refresh_for_read(&mut refreshes)?) {
                 return result;
             }
             std::hint::spin_loop();

@@ -1,8 +1,5 @@
 //! The methods of a log that remove records: retention, truncation, the cleaner's swap and deletion on a full disk. Applications call the
 //! manager's methods instead, which also write the checkpoints.
-//!
-//! A deleted segment is first *retired*: its files are renamed to `.deleted`, and removed later. A *swap* replaces old segments with the
-//! cleaner's new ones.
 
 use std::sync::Arc;
 
@@ -24,7 +21,6 @@ impl Log {
 
     /// As [`Self::expired`], with the limits of `config`.
     pub(crate) fn expired_under(&self, config: &LogConfig) -> Result<Expired> {
-        // The closures return the offsets from which records are kept: for consumer groups, and for the failed jobs of a work queue.
         self.remover.expired(
             config,
             || self.consumed_segments_end(),
@@ -46,7 +42,6 @@ impl Log {
             // Warn if a group in `klog.retention.groups` loses records that it has not consumed. The warning gives the size limit as the
             // cause, because by default retention by age keeps such records (`link.rs`).
             self.warn_of_unconsumed(expired.log_start, "retention.bytes");
-            // `count_unread` adds those records to a metric, and returns its argument.
             self.count_unread(self.remover.begin_retention(&expired))?;
         }
         Ok(expired.segments > 0)
@@ -206,19 +201,17 @@ impl Log {
         self.remover.keep_segments(kept, shape)
     }
 
-    /// Whether the directory has a size limit, or is on the disk of a store (klog's `Store` API).
+    /// Whether the directory has a size limit, or is on the disk of a store.
     pub(crate) fn accounts_for_space(&self) -> bool {
         self.local.health().space().any_budget().is_some()
     }
 
-    /// Adds the new segments to the log's *manifest*, the file by which loading notices a lost segment. Does nothing unless the log has a
-    /// manifest or belongs to a store (klog's `Store` API).
+    /// Adds the new segments to the manifest. Does nothing unless the log has a manifest or belongs to a store.
     pub(crate) fn list_new_segments(&self) {
-        // `false`: a closed log does not write the file. Only `close` itself passes `true`.
         self.remover.list_new_segments(false);
     }
 
-    /// Returns the warning about segments that were missing when the process that owns the log loaded it, if any were.
+    /// Returns the warning about segments that were missing when the owner loaded the log, if any were.
     pub(crate) fn loss_at_load(&self) -> Option<&str> {
         self.remover.loss_at_load()
     }
@@ -240,11 +233,9 @@ impl Log {
         }
     }
 
-    /// Runs the deletion `delete`. Derived files, such as indexes, that do not fit on the disk meanwhile are *spilled*: kept in
-    /// memory.
+    /// Runs the deletion `delete`, and spills the derived files that do not fit on the disk meanwhile.
     pub(crate) fn spilling<T>(&self, delete: impl FnOnce() -> T) -> T {
-        // A crash loses spilled files, so the checkpointed recovery point must not rise while they exist. `limit_checkpoint` records the
-        // current one as the limit.
+        // A crash loses spilled files, so the checkpointed recovery point must not rise while they exist.
         self.published.limit_checkpoint();
         spill::allow(delete)
     }
@@ -260,7 +251,10 @@ impl Log {
         }
         // `check_writable` writes the spilled files, because a log that has any accepts no appends.
         let written = self.writer.lock().check_writable();
-        written.or_else(|e| if e.is_no_space() { Ok(()) } else { Err(e) })
+        match written {
+            Err(e) if e.is_no_space() => Ok(()),
+            other => other,
+        }
     }
 
     /// Frees a little space by spilling one derived file. Returns whether there was such a file.

@@ -15,8 +15,8 @@
 //!   a *loan*: idle headroom that the manager grants for one attempt.
 //! - An *essential* change, such as an offset commit, may use everything.
 //!
-//! A store (klog's `Store` API) treats the size of its disk as such a limit. Any other directory without a limit keeps only a small *disk
-//! reserve*, from which tombstones may *borrow* when the disk is full.
+//! A store treats the size of its disk as such a limit. Any other directory without a limit keeps only a small *disk reserve*, from which
+//! tombstones may *borrow* when the disk is full.
 //!
 //! A log can also have its *own limit*: `retention.bytes`, if the log refuses appends at that size.
 
@@ -140,7 +140,7 @@ impl Log {
     #[cold]
     pub(super) fn should_borrow(&self, error: &Error, incoming: &Incoming<'_>) -> bool {
         let (bytes, batches) = incoming.batches();
-        // The operating system has reported a full disk (`is_io`), not one of klog's own checks.
+        // The operating system must have reported the full disk, not one of klog's own checks.
         let is_disk_full = error.is_no_space() && error.is_io();
         // Where there is a relief reserve, tombstones use that instead. A thread that is already borrowing gains nothing by trying again.
         let may_borrow = is_disk_full && !self.has_relief_for(error) && !is_borrowing();
@@ -244,7 +244,6 @@ impl Log {
 
     /// An upper bound for the headroom that one batch of `bytes` adds in the directory.
     pub(crate) fn headroom_added_by(&self, bytes: u64) -> u64 {
-        // `rewrite` is how many of the bytes a later rewrite may have to copy. The result is the headroom with them, less that without.
         let rewrite = request_for(bytes, 1, &self.config(), Rank::Plain).rewrite;
         let added = |budget: Budget| budget.rewrite_headroom(rewrite) - budget.rewrite_headroom(0);
         self.budget().map_or(0, added)
@@ -271,7 +270,6 @@ impl Log {
         let all = self.segments();
         let start = self.start_offset();
         let config = self.config();
-        // The segments from the one that holds the log start offset on.
         let segments = all.from_floor(start);
         // The bytes of the first segment that are below the log start offset, and are not copied. If no batch is found at or after that
         // offset, the whole segment counts.
@@ -322,20 +320,18 @@ impl Log {
         let Some(budget) = self.budget() else {
             return Ok(());
         };
-        // `position` is the size of the active segment. An empty one is not rolled, and needs no space.
+        // An empty active segment is not rolled, and needs no space.
         if self.ends().0.position == 0 {
             return Ok(());
         }
         self.local.check_changeable()?;
         let mut request = Request {
             bytes: budget.roll_bytes(),
-            // This rank may use the relief reserve.
             rank: Rank::Advance { loan: 0 },
             ..Request::default()
         };
         let space = Arc::clone(self.local.health().space());
-        // Until the request fits, ask the manager to free space, as if a write had failed at the limit (`space.full()` is that error). The
-        // rank that it returns may include a loan.
+        // Ask the manager as if a write had failed at the limit. The rank that it returns may include a loan.
         while space
             .usage()
             .is_some_and(|usage| usage.shortfall(&request) > 0)

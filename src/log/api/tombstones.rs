@@ -81,7 +81,7 @@ impl Log {
     pub(crate) fn unchecked_removal(&self, group: &str) -> Option<RemovedTombstones> {
         let removals = self.removals().0.lock();
         let is_known = removals.checked.get(group) == Some(&removals.latest);
-        removals.latest.filter(|_| !is_known)
+        if is_known { None } else { removals.latest }
     }
 
     /// The time for a commit of `position` by `group`.

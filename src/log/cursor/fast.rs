@@ -50,18 +50,16 @@ impl Cursor {
         let (end, watermarks) = log.published.ends();
         let upper = self.options.isolation.limit(end, watermarks);
         let segments = log.published.borrow_segments();
-        // `segment` holds `next`, the offset to read. If that offset is not readable, the general path reports the error or the end.
+        // If the offset is not readable, the general path reports the error or the end.
         let [segment, later @ ..] = segments.from_floor(self.next) else {
             return Ok(false);
         };
         if !(log.start_offset().max(segment.base_offset())..upper).contains(&self.next) {
             return Ok(false);
         }
-        // The part of the segment that may be read: below the log end, and below the isolation's limit.
         let mut extent = end.extent_of(segment, later.first());
         extent.limit = extent.limit.min(upper);
-        // `point_bytes`, the size of the previous batch, is the estimate for this one.
-        let found = segment.read_point(self.next, extent, self.point_bytes, &mut self.buffer);
+        let found = segment.read_point(self.next, extent, self.last_point_bytes, &mut self.buffer);
         // A truncation that overlapped the read may have replaced the bytes.
         if !log.published.is_unchanged_since(truncations) {
             return Ok(false);
@@ -77,12 +75,10 @@ impl Cursor {
             // The general path handles the rest: a batch that may be aborted, no batch, a deleted segment and corruption.
             _ => return Ok(false),
         };
-        // Count the bytes in the log's read metrics.
         log.counters.count_read(point.bytes.len());
-        self.point_bytes = point.bytes.len();
-        // The batch is at `point.bytes` in the buffer. `origin` records where the buffer was read from, for error messages.
-        self.origin = (segment.base_offset(), point.position);
-        self.batch_at = point.bytes.start;
+        self.last_point_bytes = point.bytes.len();
+        self.buffer_origin = (segment.base_offset(), point.position);
+        self.next_batch_at = point.bytes.start;
         self.filled = point.bytes.end;
         // Any value but 0 records that there was a read since the last seek.
         self.last_read_bytes = 1;
@@ -90,20 +86,20 @@ impl Cursor {
         Ok(true)
     }
 
-    /// Decodes whole plain batches from the buffer, as long as the call's records do not exceed `max`. A plain batch is an
-    /// uncompressed data batch of magic 2 outside any transaction. Returns whether any batch was decoded.
+    /// Decodes whole plain batches of magic 2 from the buffer, as long as the call's records do not exceed `max`. Returns whether any batch
+    /// was decoded.
     #[inline(never)]
     pub(super) fn decode_plain_batches(&mut self, max: usize) -> bool {
         debug_assert!(
             self.current.is_none(),
             "a partly decoded batch is finished first"
         );
-        let first = self.batch_at;
+        let first = self.next_batch_at;
         let buffer = &self.buffer[..self.filled];
         let decoded = &mut self.decoded;
         // Records below this offset must be skipped.
-        let mut next = self.next.max(self.wanted_from);
-        while let Some(rest) = buffer.get(self.batch_at..)
+        let mut next = self.next.max(self.skip_below);
+        while let Some(rest) = buffer.get(self.next_batch_at..)
             && let Some((header, bytes)) = whole_batch(rest, next, max - decoded.len())
             && let Ok(batch_index) = u32::try_from(self.batch_infos.len())
         {
@@ -117,13 +113,13 @@ impl Cursor {
             self.batch_infos.push(BatchInfo {
                 header,
                 facts: BatchFacts::of(&header),
-                batch_start: Some(self.batch_at),
+                batch_start: Some(self.next_batch_at),
             });
-            self.batch_at += bytes.len();
+            self.next_batch_at += bytes.len();
             next = next.max(header.last_offset.saturating_next());
             self.next = next;
         }
-        self.batch_at > first
+        self.next_batch_at > first
     }
 
     /// As [`Self::next_records`], but decodes whole plain batches directly into `writer`, which saves a second pass over their records.
@@ -134,8 +130,9 @@ impl Cursor {
         writer: &mut PackedWriter<'_>,
         max: usize,
     ) -> Result<Option<Packed>> {
-        let is_between_batches =
-            self.returned == self.decoded.len() && self.current.is_none() && self.pending.is_none();
+        let is_between_batches = self.returned == self.decoded.len()
+            && self.current.is_none()
+            && self.deferred_error.is_none();
         if !is_between_batches || self.has_missed_truncation() {
             return Ok(None);
         }
@@ -143,15 +140,15 @@ impl Cursor {
         self.decoded.clear();
         self.returned = 0;
         let mut packed = Packed::default();
-        if self.batch_at >= self.filled && !self.fill_and_check(max)? {
+        if self.next_batch_at >= self.filled && !self.fill_and_check(max)? {
             // Only the general path resets an inner bound, and reports an open transaction.
-            let is_at_end = self.inner_bound.is_none() && !self.is_stopped;
+            let is_at_end = self.inner_bound.is_none() && !self.is_stopped_by_txn;
             return Ok(is_at_end.then_some(packed));
         }
         while self.inner_bound.is_none()
-            && let Some(rest) = self.buffer.get(self.batch_at..self.filled)
+            && let Some(rest) = self.buffer.get(self.next_batch_at..self.filled)
             && let Some((header, bytes)) =
-                whole_batch(rest, self.next.max(self.wanted_from), max - packed.count)
+                whole_batch(rest, self.next.max(self.skip_below), max - packed.count)
         {
             let mark = writer.mark();
             let facts = BatchFacts::of(&header);
@@ -165,7 +162,7 @@ impl Cursor {
             }
             packed.first_offset = packed.first_offset.or_else(|| writer.offset_after(mark));
             packed.count += header.record_count.unsigned_abs() as usize;
-            self.batch_at += bytes.len();
+            self.next_batch_at += bytes.len();
             self.next = self.next.max(header.last_offset.saturating_next());
         }
         Ok((packed.count > 0).then_some(packed))

@@ -29,7 +29,7 @@ impl Cursor {
     fn is_batch_current(&self, offset: Offset) -> bool {
         let log = &*self.log;
         // The owner of a read-only log may have overwritten the batch. The refresh then changes the truncation counter.
-        if self.pending.is_some()
+        if self.deferred_error.is_some()
             || log.local.check_open().is_err()
             || (log.refresher.is_some() && log.refresh_if_overwritten().is_err())
         {
@@ -50,7 +50,7 @@ impl Cursor {
     /// Makes the next record the first one at or after `offset`, which is in the held batch. Returns false if the batch must be read again.
     fn move_within_batch(&mut self, offset: Offset) -> bool {
         // Later batches in the buffer were not checked against the isolation.
-        self.filled = self.batch_at;
+        self.filled = self.next_batch_at;
         // A caller asks for the same record again if its buffer was too small.
         if matches!(self.decoded[..], [last] if last.parts.offset == offset) {
             self.returned = 0;
@@ -66,7 +66,7 @@ impl Cursor {
                 return false;
             }
         }
-        self.wanted_from = offset;
+        self.skip_below = offset;
         self.next = offset;
         self.decoded.clear();
         self.returned = 0;

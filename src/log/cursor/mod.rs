@@ -8,8 +8,7 @@
 //! - Corruption. A call returns the valid records before it, and the next call returns the error. The cursor then continues after the
 //!   corrupt range. If nothing after it is readable, the error is reported once, and the corruption then acts as the log end.
 //! - A high watermark inside a batch. The cursor reads that batch, but returns only the records below this *inner bound*.
-//! - A *read-only* log: another process writes its directory, and a *refresh* applies that process's changes. A *consumer's* log is a
-//!   read-only log whose cursors refresh it when they reach its end.
+//! - A *consumer's* log. It is a read-only log whose cursors refresh it when they reach its end.
 
 mod fast;
 mod kept;
@@ -85,7 +84,7 @@ pub struct Cursor {
     ///
     /// Before each batch is decoded, it is raised to `next`. A corrupt batch may hold a record with an offset below `next`. Returning that
     /// record would move the position back, and the cursor would read the same batch forever.
-    wanted_from: Offset,
+    skip_below: Offset,
     /// The offset at which the next read starts. Only a seek or a truncation moves it back to an earlier batch.
     next: Offset,
     /// Whole batches, as they were read from the log. Only the first `filled` bytes are valid.
@@ -93,17 +92,17 @@ pub struct Cursor {
     filled: usize,
     /// The size that the last read requested; 0 if there was no read since the last seek.
     last_read_bytes: usize,
-    /// The size of the last batch that a point read (a read of one batch) has fetched, as an estimate for the next one.
-    point_bytes: usize,
+    /// The size of the last batch that a point read has fetched, as an estimate for the next one.
+    last_point_bytes: usize,
     /// The position in `buffer` of the next batch to decode. Setting it to `filled` discards the rest of the buffer.
-    batch_at: usize,
+    next_batch_at: usize,
     decoder: RecordDecoder,
     /// Recognizes the batches of aborted transactions, if the isolation skips them.
     aborted: Aborted,
-    /// Whether the last read was empty before the log end, for [`Isolation::Decided`].
-    is_stopped: bool,
+    /// Whether an open transaction has kept the last read empty, with [`Isolation::Decided`].
+    is_stopped_by_txn: bool,
     /// The batch whose records are only partly decoded.
-    current: Option<Current>,
+    current: Option<CurrentBatch>,
     /// The inner bound: the offset at which the isolation makes the cursor stop, if that is inside the batch in `buffer`.
     inner_bound: Option<Offset>,
     /// The records that were decoded for the last call.
@@ -113,12 +112,12 @@ pub struct Cursor {
     /// How many of these records the caller has received, less any that it has passed back with [`Self::give_back`].
     /// The next call returns the rest.
     returned: usize,
-    /// An error that is deferred to the next call, because the last call had valid records to return first. The offset is the
-    /// cursor's position until the error is returned.
-    pending: Option<(Error, Offset)>,
+    /// An error that the next call returns, because the last call had valid records to return first. The offset is the cursor's position
+    /// until then.
+    deferred_error: Option<(Error, Offset)>,
     /// The base offset of the segment, and the position in it, that `buffer` was read from.
-    origin: (Offset, u64),
-    /// Whether the corruption that acts as the log end has been reported (see [`Self::ends_early`]).
+    buffer_origin: (Offset, u64),
+    /// Whether the corruption that acts as the log end has been reported (see [`Self::corruption_ends_log`]).
     has_reported_end: bool,
     /// The truncation counter of the log for which the position and the read-ahead are valid.
     truncations: u64,
@@ -131,13 +130,13 @@ pub struct Cursor {
     tombstones: Option<Box<TombstoneWatch>>,
     /// See [`Self::skipped`].
     skipped: u64,
-    /// Whether the cursor refreshes a consumer's read-only log when it reaches the end.
-    refreshes: bool,
+    /// Set only for a read-only log. The refresh does nothing unless that is a consumer's log.
+    refreshes_at_end: bool,
 }
 
 /// The batch that is being decoded: its bytes `start..end` in the buffer, and the offset after it.
 #[derive(Clone, Copy)]
-struct Current {
+struct CurrentBatch {
     start: usize,
     end: usize,
     next_offset: Offset,
@@ -152,30 +151,30 @@ impl Log {
         Cursor {
             log: Arc::clone(self),
             options,
-            wanted_from: start,
+            skip_below: start,
             next: start,
             buffer: Vec::new(),
             filled: 0,
             last_read_bytes: 0,
-            point_bytes: 512,
-            batch_at: 0,
+            last_point_bytes: 512,
+            next_batch_at: 0,
             decoder,
             aborted: Aborted::default(),
-            is_stopped: false,
+            is_stopped_by_txn: false,
             current: None,
             inner_bound: None,
             decoded: Vec::new(),
             batch_infos: Vec::new(),
             returned: 0,
-            pending: None,
-            origin: (Offset::NONE, 0),
+            deferred_error: None,
+            buffer_origin: (Offset::NONE, 0),
             has_reported_end: false,
             truncations: self.published.truncations(),
             rewrites: 0,
             shared_truncations: None,
             tombstones: None,
             skipped: 0,
-            refreshes: self.refresher.is_some(),
+            refreshes_at_end: self.refresher.is_some(),
         }
     }
 }
@@ -194,7 +193,10 @@ impl Cursor {
     #[must_use]
     pub fn position(&self) -> Offset {
         // The position passes a corrupt range only once the caller has seen its error.
-        let next = self.pending.as_ref().map_or(self.next, |(_, at)| *at);
+        let next = self
+            .deferred_error
+            .as_ref()
+            .map_or(self.next, |(_, at)| *at);
         // If the caller has given records back, the first of them comes next.
         self.decoded
             .get(self.returned)
@@ -216,7 +218,7 @@ impl Cursor {
 
     /// Makes the cursor stop at the known end of a consumer's log, instead of refreshing the log there.
     pub(crate) fn without_refresh(mut self) -> Self {
-        self.refreshes = false;
+        self.refreshes_at_end = false;
         self
     }
 
@@ -239,14 +241,14 @@ impl Cursor {
     pub fn has_read_ahead(&self) -> bool {
         self.returned < self.decoded.len()
             || self.current.is_some()
-            || self.pending.is_some()
-            || self.batch_at < self.filled
+            || self.deferred_error.is_some()
+            || self.next_batch_at < self.filled
     }
 
     /// Whether the buffer has more records to return: the rest of the current batch, or a further batch. Unlike [`Self::has_read_ahead`],
     /// this is false if the current batch has no records left and no batch follows.
     pub(crate) fn has_buffered_records(&self) -> bool {
-        self.is_inside_batch() || self.batch_at < self.filled
+        self.is_inside_batch() || self.next_batch_at < self.filled
     }
 
     /// Whether the current batch has offsets after the cursor's position.
@@ -263,14 +265,14 @@ impl Cursor {
     /// Moves to `offset`, which the next call checks. Earlier truncations are no longer reported.
     pub fn seek(&mut self, offset: Offset) {
         self.set_truncations(self.log.published.truncations());
-        self.wanted_from = offset;
+        self.skip_below = offset;
         self.next = offset;
         self.filled = 0;
         self.last_read_bytes = 0;
-        self.batch_at = 0;
+        self.next_batch_at = 0;
         self.current = None;
         self.inner_bound = None;
-        self.pending = None;
+        self.deferred_error = None;
         self.has_reported_end = false;
         self.decoded.clear();
         self.returned = 0;
@@ -313,7 +315,7 @@ impl Cursor {
     pub(crate) fn stored_from(&self, part: &[u8]) -> Option<(u64, &[u8])> {
         let read = self.buffer.get(..self.filled)?;
         let start = part.as_ptr().addr().checked_sub(read.as_ptr().addr())?;
-        Some((self.origin.1 + start as u64, read.get(start..)?))
+        Some((self.buffer_origin.1 + start as u64, read.get(start..)?))
     }
 
     /// Returns up to `max` records from the cursor's position, or none at the end of the log. They are valid until the next call. A
@@ -324,7 +326,7 @@ impl Cursor {
     ///
     /// With the default isolation, a call fails with WOULD_BLOCK while an open transaction keeps the cursor from the next records.
     pub fn next_records(&mut self, max: usize) -> Result<RecordSlice<'_>> {
-        while self.next_readable(max)?.is_empty() && max > 0 && self.is_stopped {
+        while self.next_readable(max)?.is_empty() && max > 0 && self.is_stopped_by_txn {
             // Otherwise the transaction has just ended, or a truncation has held the read back.
             self.log.check_decided(self.next)?;
         }
@@ -350,20 +352,19 @@ impl Cursor {
         self.batch_infos.clear();
         // The last call's records are no longer valid, so their decompressed bytes can be freed.
         self.decoder.discard_consumed();
-        // Return the error that the last call has deferred. A call for 0 records reads nothing, and leaves it pending.
+        // A call for 0 records reads nothing, and leaves the error for a later one.
         if max > 0
-            && let Some((error, _)) = self.pending.take()
+            && let Some((error, _)) = self.deferred_error.take()
         {
             return Err(error);
         }
         while self.decoded.len() < max && self.decoder.inflated().len() < INFLATED_BYTES_MAX {
-            // At the end of the buffer, stop if there are decoded records: they point into the buffer, so it must not be refilled.
-            // Otherwise refill it, and stop if the log has no more batches.
-            let at_end_of_buffer = self.current.is_none() && self.batch_at >= self.filled;
-            if at_end_of_buffer && (!self.decoded.is_empty() || !self.fill_and_check(max)?) {
-                break;
+            if self.current.is_none() && self.next_batch_at >= self.filled {
+                // Decoded records point into the buffer, so it must not be refilled while there are any.
+                if !self.decoded.is_empty() || !self.fill_and_check(max)? {
+                    break;
+                }
             }
-            // Between batches, try the fast path for whole uncompressed batches first.
             if self.current.is_none() && self.decode_plain_batches(max) {
                 continue;
             }
@@ -372,12 +373,12 @@ impl Cursor {
                     return Err(error);
                 }
                 // Return the valid records now and the error in the next call. Until then the position is after the last record.
-                // The offset of a record in a corrupt batch may be wrong, so the position is kept between `wanted_from` and `next`.
+                // The offset of a record in a corrupt batch may be wrong, so the position is kept between `skip_below` and `next`.
                 let at = self
                     .decoded
                     .last()
                     .map_or(self.next, |last| last.parts.offset.saturating_next());
-                self.pending = Some((error, at.max(self.wanted_from).min(self.next)));
+                self.deferred_error = Some((error, at.max(self.skip_below).min(self.next)));
                 break;
             }
         }
@@ -398,9 +399,9 @@ impl Cursor {
         self.decoded.retain(|decoded| decoded.parts.offset < bound);
         self.next = self.next.min(bound);
         // When the batch is read again, skip the records that were already returned.
-        self.wanted_from = self.next;
+        self.skip_below = self.next;
         self.current = None;
-        self.batch_at = self.filled;
+        self.next_batch_at = self.filled;
     }
 
     /// Fills the buffer with batches from the offset `next` on. Returns whether there were any.
@@ -413,7 +414,7 @@ impl Cursor {
             self.options.read_bytes
         };
         self.last_read_bytes = wanted;
-        self.is_stopped = false;
+        self.is_stopped_by_txn = false;
         self.grow_buffer(wanted)?;
         let mut options = ReadOptions {
             max_bytes: wanted,
@@ -452,15 +453,15 @@ impl Cursor {
                 // The corruption has no offset to resume at, and ends the readable part of the log. Report it once, and then treat it as
                 // the end of the log.
                 Err(e)
-                    if e.is_corrupt_data() && e.resume_offset().is_none() && self.ends_early() =>
+                    if e.is_corrupt_data()
+                        && e.resume_offset().is_none()
+                        && self.corruption_ends_log() =>
                 {
                     let was_reported = std::mem::replace(&mut self.has_reported_end, true);
                     return if was_reported { Ok(false) } else { Err(e) };
                 }
-                // The read is empty, but has stopped below the isolation's limit (`readable_upto`). So that limit is inside the next batch,
-                // which a read of whole batches omits. A cursor can still return the batch's records below the limit. So read again without
-                // the isolation, and only that batch (`max_bytes = 1`). `next_records` drops the records from the limit on. Setting
-                // `inner_bound` also keeps this arm from matching twice.
+                // The isolation's limit is inside the next batch, which a read of whole batches omits. A cursor can still return the records
+                // below the limit, so read only that batch, without the isolation.
                 Ok((read, _))
                     if read.bytes == 0
                         && self.inner_bound.is_none()
@@ -478,13 +479,13 @@ impl Cursor {
             aborted = self.log.aborted_txns(from, read.next_offset)?;
         }
         self.aborted = Aborted::new(aborted);
-        self.is_stopped = self.options.isolation == Isolation::Decided
+        self.is_stopped_by_txn = self.options.isolation == Isolation::Decided
             && read.bytes == 0
             && (read.decided_offset..read.log_end_offset).contains(&read.next_offset);
-        self.origin = (read.segment_base_offset, read.position);
+        self.buffer_origin = (read.segment_base_offset, read.position);
         self.has_reported_end = false;
         self.filled = read.bytes;
-        self.batch_at = 0;
+        self.next_batch_at = 0;
         // An empty read may still advance, past offsets whose records compaction has removed.
         if read.bytes == 0 {
             self.next = self.next.max(read.next_offset);
@@ -498,7 +499,7 @@ impl Cursor {
     /// - The corruption may have destroyed a transaction marker. That transaction then seems open, and a read-committed cursor cannot pass
     ///   the last stable offset.
     #[cold]
-    fn ends_early(&self) -> bool {
+    fn corruption_ends_log(&self) -> bool {
         let is_read_only_and_corrupt = self.log.published.check_not_blocked().is_err();
         let stops_at_txns = self.options.isolation.follows_transactions();
         is_read_only_and_corrupt
@@ -513,7 +514,7 @@ impl Cursor {
         }
         // The range may have held a transaction marker, so the list of aborted transactions may be outdated. Drop the buffer, and let
         // the next call read again.
-        self.batch_at = self.filled;
+        self.next_batch_at = self.filled;
         error
     }
 
@@ -523,8 +524,8 @@ impl Cursor {
         if !error.is_corrupt_data() && error.kind() != ErrorKind::UnsupportedCompressionType {
             return error;
         }
-        let path = path_of(&self.log.dir(), self.origin.0, SegmentFileKind::Log);
-        let position = self.origin.1 + start as u64;
+        let path = path_of(&self.log.dir(), self.buffer_origin.0, SegmentFileKind::Log);
+        let position = self.buffer_origin.1 + start as u64;
         let place = format!(
             "{} at position {position} (resume at offset {})",
             path.display(),
@@ -579,19 +580,19 @@ impl Cursor {
                 &mut self.decoder,
                 &batch,
                 remaining,
-                self.wanted_from,
+                self.skip_below,
                 batch_index,
                 &mut self.decoded,
             );
             if self.decoded.len() >= max || self.decoder.inflated().len() >= INFLATED_BYTES_MAX {
                 // The call is full. The next call continues in this batch, after the last decoded record. A corrupt record may have any
-                // offset, so the position is kept between `wanted_from` and the end of the batch.
+                // offset, so the position is kept between `skip_below` and the end of the batch.
                 self.current = Some(current);
                 self.next = self.decoded.last().map_or(current.next_offset, |last| {
                     last.parts
                         .offset
                         .next()
-                        .clamp(self.wanted_from, current.next_offset)
+                        .clamp(self.skip_below, current.next_offset)
                 });
                 return Ok(());
             }
@@ -603,16 +604,16 @@ impl Cursor {
             else {
                 // The batch has ended. If it has yielded no record, drop its entry in `batch_infos`. Millions of such batches may precede
                 // the next wanted record, and their entries would fill the memory.
-                if self
+                let has_records = self
                     .decoded
                     .last()
-                    .is_none_or(|last| last.batch_index != batch_index)
-                {
+                    .is_some_and(|last| last.batch_index == batch_index);
+                if !has_records {
                     self.batch_infos.pop();
                 }
                 return Ok(());
             };
-            if parts.offset >= self.wanted_from {
+            if parts.offset >= self.skip_below {
                 self.decoded.push(DecodedRecord { parts, batch_index });
             } else if batch_start.is_none() && self.decoded.is_empty() {
                 // Free the decompressed bytes of skipped records, as long as no decoded record points into them.
@@ -622,20 +623,23 @@ impl Cursor {
     }
 
     /// Validates the next batch in the buffer and starts decoding it. Returns `None` if the whole batch is skipped.
-    fn begin_batch(&mut self) -> Result<Option<Current>> {
-        debug_assert!(self.batch_at < self.filled, "the buffer has another batch");
+    fn begin_batch(&mut self) -> Result<Option<CurrentBatch>> {
+        debug_assert!(
+            self.next_batch_at < self.filled,
+            "the buffer has another batch"
+        );
         let rest = self
             .buffer
-            .get(self.batch_at..self.filled)
+            .get(self.next_batch_at..self.filled)
             .unwrap_or_default();
         let size = BatchHeader::parse(rest).map_or(rest.len(), |header| header.size_bytes as usize);
-        let start = self.batch_at;
+        let start = self.next_batch_at;
         let end = (start + size).min(self.filled);
-        self.batch_at = end;
+        self.next_batch_at = end;
         let batch = Batch::new(self.buffer.get(start..end).unwrap_or_default())?;
         let header = *batch.header();
         let next_offset = header.last_offset.saturating_next();
-        self.wanted_from = self.wanted_from.max(self.next);
+        self.skip_below = self.skip_below.max(self.next);
         // Check the CRC before acting on the header: one flipped bit can make data look like a transaction marker.
         if header.magic > 2 || batch.compute_crc() != header.crc {
             // Check the batch in the file too, because that error says where to resume. If the batch is valid there now, the cursor
@@ -653,14 +657,14 @@ impl Cursor {
         let is_hidden =
             header.attributes.is_control() && self.options.control_records == ControlRecords::Hide;
         let is_aborted = self.aborted.is_aborted(&batch);
-        if is_hidden || is_aborted || header.last_offset < self.wanted_from {
+        if is_hidden || is_aborted || header.last_offset < self.skip_below {
             return Ok(None);
         }
-        // `begin_behind` keeps the decompressed bytes of earlier batches, which this call's records point into.
+        // This call's records may point into the decompressed bytes of earlier batches, so those must be kept.
         self.decoder
             .begin_behind(&batch)
             .map_err(|e| self.add_location(e.at_offset(header.base_offset), start))?;
-        Ok(Some(Current {
+        Ok(Some(CurrentBatch {
             start,
             end,
             next_offset,
@@ -668,21 +672,21 @@ impl Cursor {
     }
 }
 
-/// Decodes up to `max` records from the offset `wanted_from` on with the decoder's fast path, and adds them to `decoded`. It is not
+/// Decodes up to `max` records from the offset `skip_below` on with the decoder's fast path, and adds them to `decoded`. It is not
 /// inlined, so that its loop can use all registers.
 #[inline(never)]
 fn decode_fast(
     decoder: &mut RecordDecoder,
     batch: &Batch<'_>,
     max: usize,
-    wanted_from: Offset,
+    skip_below: Offset,
     batch_index: u32,
     decoded: &mut Vec<DecodedRecord>,
 ) {
-    // The fast path handles the common (`usual`) encoding of a record. Both calls stop at any other record, and before the batch's last.
-    decoder.skip_usual(batch, wanted_from);
+    // Both calls stop at a record with an uncommon encoding, and before the batch's last record.
+    decoder.skip_usual(batch, skip_below);
     decoder.give_usual(batch, max, |parts| {
-        if parts.offset >= wanted_from {
+        if parts.offset >= skip_below {
             decoded.push(DecodedRecord { parts, batch_index });
         }
     });

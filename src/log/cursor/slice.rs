@@ -1,4 +1,4 @@
-//! The records of one call of a cursor, as places in its buffers.
+//! The records of one call of a cursor, as positions in its buffers.
 
 use crate::format::batch::BatchHeader;
 use crate::format::record::{BatchFacts, Record, RecordParts};

@@ -35,7 +35,7 @@ impl Cursor {
     }
 
     pub(crate) fn fail_next_read(&mut self, error: Error) {
-        self.pending = Some((error, self.position()));
+        self.deferred_error = Some((error, self.position()));
     }
 
     /// The log's counters of rewrites and truncations. A read-only log may apply its owner's compaction as either.
@@ -71,9 +71,10 @@ impl Cursor {
             self.seek(position);
             return Ok(());
         }
-        self.log
-            .missed_tombstones(removed, position)
-            .map_or(Ok(()), Err)
+        match self.log.missed_tombstones(removed, position) {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
     }
 
     /// As [`Self::fill`], but fails without advancing if a removal has overlapped the read.
@@ -91,7 +92,7 @@ impl Cursor {
             let is_filled = self.fill(max_records)?;
             if let Err(error) = self.check_tombstones(from) {
                 // The next call reads the same batches again.
-                self.batch_at = self.filled;
+                self.next_batch_at = self.filled;
                 self.next = from;
                 return Err(error);
             }

@@ -4,8 +4,7 @@
 //! buffered batches if they differ. If records below its position were removed, one call fails and reports where the cursor
 //! resumes.
 //!
-//! A *read-only* log shows a directory that another process, its owner, writes. A *refresh* applies the owner's changes. It may reload
-//! the log, which also changes the counter.
+//! The reload of a read-only log also changes the counter.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -50,27 +49,29 @@ impl Cursor {
         let has_reported_end = self.has_reported_end;
         let published = &self.log.published;
         // Repeat until no truncation overlaps these reads, so that the values are consistent.
-        let (truncations, removed, resume) = loop {
+        let (truncations, removed, first_readable) = loop {
             let truncations = published.truncations();
-            // The lowest offset below `position` that was removed since the cursor last saw the counter, if any.
             let removed = published.first_removed_below(position, self.truncations);
             let first_base = published.segments().first().map(|s| s.base_offset());
-            // Resume at the first removed offset, unless the first segment or the log start offset is now later. `resume` is never `None`.
-            let resume = removed.max(first_base).max(Some(published.start_offset()));
+            let log_start = published.start_offset();
             if published.is_unchanged_since(truncations) {
-                break (truncations, removed, resume);
+                break (
+                    truncations,
+                    removed,
+                    first_base.map_or(log_start, |base| base.max(log_start)),
+                );
             }
             std::hint::spin_loop();
         };
-        let Some((removed, resume)) = removed.zip(resume) else {
-            // No record below the position was removed, so only the buffer is dropped. `seek` does that, but also changes two fields.
-            // It takes the newest counter, which may include a truncation that was not checked above. And it clears `has_reported_end`,
-            // so corruption at the end of the log would be reported twice. Both are set again.
+        let Some(removed) = removed else {
+            // Only the buffer is dropped. `seek` also takes the newest counter, which may include a truncation that was not checked above,
+            // and would let corruption at the end of the log be reported twice. Both are undone.
             self.seek(position);
             self.set_truncations(truncations);
             self.has_reported_end = has_reported_end;
             return Ok(());
         };
+        let resume = removed.max(first_readable);
         self.seek(resume);
         self.set_truncations(truncations);
         let text = format!(
@@ -91,24 +92,21 @@ impl Cursor {
             "no record points into a buffer that is refilled"
         );
         let mut failures = 0;
-        // Whether reaching the end of a read-only log may still cause a refresh. That happens at most once per call.
-        let mut may_refresh = self.refreshes;
+        // Reaching the end causes at most one refresh per call.
+        let mut may_refresh = self.refreshes_at_end;
         loop {
             let from = self.next;
             self.rewrites = self.log.published.rewrite_count();
-            // Try the fast path for a single batch, then the general read. `filled` is `Ok(false)` at the end of the log.
             let mut filled = match self.read_one_batch(max_records) {
                 Ok(false) => self.read_batches(),
                 other => other,
             };
-            // Only a read-only log has a refresher. Its owner may have overwritten the bytes that were just read. If so, the log is
-            // refreshed, which changes the counter. If that check itself returns an error, the bytes are dropped.
+            // The owner of a read-only log may have overwritten the bytes that were just read. The refresh then changes the counter.
             if self.log.refresher.is_some()
                 && matches!(filled, Ok(true))
                 && let Err(error) = self.log.refresh_if_overwritten()
             {
-                // This marks the whole buffer as consumed.
-                self.batch_at = self.filled;
+                self.next_batch_at = self.filled;
                 filled = Err(error);
             }
             if self.log.published.truncations() == self.truncations {
@@ -117,7 +115,6 @@ impl Cursor {
                 if !(is_at_end && may_refresh) {
                     return filled;
                 }
-                // `refresh_at_end` refreshes only a log that was opened for a consumer, and returns whether there may be more to read.
                 may_refresh = false;
                 if !self.log.refresh_at_end()? {
                     return filled;

@@ -51,14 +51,12 @@ impl History {
         counter: u64,
         bound: fn(&Removed) -> Offset,
     ) -> Option<Offset> {
-        let since = self.0.iter().filter(|(at, _)| *at > counter);
-        let lowered = since.fold(position, |position, (_, removed)| {
-            if position <= removed.old_end {
-                position.min(bound(removed))
-            } else {
-                position
+        let mut lowered = position;
+        for (ended_at, removed) in &self.0 {
+            if *ended_at > counter && lowered <= removed.old_end {
+                lowered = lowered.min(bound(removed));
             }
-        });
+        }
         (lowered < position).then_some(lowered)
     }
 }

@@ -4,9 +4,6 @@
 //! no lock. They read an immutable segment list up to the published log end, and start again if the truncation counter has changed
 //! meanwhile.
 //!
-//! A *read-only* log belongs to another process, its *owner*, and only mirrors that process's changes. The *journal* is the directory's
-//! write-ahead log for *atomic writes*, which append to several logs at once. It makes records durable without a flush.
-//!
 //! The high watermark either follows the log end offset or is *manual*: set by the application. The application chooses when it opens
 //! the log, which is after loading. Until then the checkpointed high watermark is remembered, because a manual one must resume from it.
 
@@ -55,8 +52,7 @@ pub(crate) struct Published {
     rewrite_count: AtomicU64,
     /// Which records the rewrites may have removed.
     rewrites: Mutex<Rewrites>,
-    /// The log start offset.
-    start: AtomicI64,
+    log_start: AtomicI64,
     /// The offsets that the log start offset has passed since the last [`Self::take_passed`], for the metric of records that were deleted
     /// unread. Boxed, because it is rarely set.
     passed: Mutex<Option<Box<Range<Offset>>>>,
@@ -65,13 +61,13 @@ pub(crate) struct Published {
     /// The log start offset that loading derived from the local segments. With tiered storage, the checkpointed one may be lower.
     local_start_at_load: Offset,
     recovery_point: AtomicI64,
-    /// The journal of atomic writes has made the log durable below this offset.
+    /// The journal has made the log durable below this offset, without a flush.
     journaled_below: AtomicI64,
     /// Recovery has synced the log below this offset. As in Kafka, `recovery_point` may stay lower until the next flush, but the
     /// checkpoint gets the higher of the two (docs/reference/compatibility.md D90).
     recovered_below: AtomicI64,
-    /// The highest recovery point that may be checkpointed while files such as indexes are *spilled*: kept only in memory because the disk
-    /// is full (`dir/spill.rs`). A crash loses those files, and recovery rebuilds them only from the checkpointed recovery point on.
+    /// The highest recovery point that may be checkpointed while files are spilled. A crash loses those files, and recovery rebuilds them
+    /// only from the checkpointed recovery point on.
     checkpoint_limit: AtomicI64,
     /// The highest recovery point that may be checkpointed from the start of a truncation until the writer history has its gap. A recovery
     /// point after the last batch would otherwise prove a loss.
@@ -104,7 +100,7 @@ impl Published {
             history: Mutex::default(),
             rewrite_count: AtomicU64::new(0),
             rewrites: Mutex::default(),
-            start: AtomicI64::new(loaded.log_start.0),
+            log_start: AtomicI64::new(loaded.log_start.0),
             passed: Mutex::default(),
             stored_start_at_load: options.log_start,
             local_start_at_load: loaded.log_start,
@@ -166,12 +162,12 @@ impl Published {
 
     #[inline]
     pub(super) fn start_offset(&self) -> Offset {
-        Offset(self.start.load(SeqCst))
+        Offset(self.log_start.load(SeqCst))
     }
 
     /// Raises the log start offset to `start`. Returns whether it rose; the caller must then publish the log end again.
     pub(super) fn raise_start(&self, start: Offset) -> bool {
-        let before = Offset(self.start.fetch_max(start.0, SeqCst));
+        let before = Offset(self.log_start.fetch_max(start.0, SeqCst));
         if before < start {
             // Deleted records need no flush.
             self.recovery_point.fetch_max(start.0, SeqCst);
@@ -192,7 +188,7 @@ impl Published {
             self.local.is_read_only(),
             "only a read-only log mirrors its log start offset"
         );
-        self.start.store(start.0, SeqCst);
+        self.log_start.store(start.0, SeqCst);
     }
 
     /// Returns the log start offset that the checkpoint must keep for a log that may start in remote (tiered) storage. Writing the local
@@ -279,7 +275,7 @@ impl Published {
         self.is_watermark_manual.load(SeqCst)
     }
 
-    /// The caller holds the writer lock.
+    /// The caller holds the append lock.
     pub(super) fn set_watermark_manual(&self, is_manual: bool) {
         self.is_watermark_manual.store(is_manual, SeqCst);
     }
@@ -394,7 +390,7 @@ impl Truncation<'_> {
         self.0.recovery_point.fetch_min(end.offset.0, SeqCst);
         self.0.journaled_below.fetch_min(end.offset.0, SeqCst);
         self.0.recovered_below.fetch_min(end.offset.0, SeqCst);
-        self.0.start.store(start.0, SeqCst);
+        self.0.log_start.store(start.0, SeqCst);
         self.0.segments.store(Arc::new(segments));
         // The truncation may have deleted transaction markers, which reopens their transactions. So no offset is stable until the writer
         // has rebuilt the producer state.

@@ -43,9 +43,7 @@ struct Entries {
 
 #[derive(Debug)]
 struct Entry {
-    /// The condition that the waiter waits for.
     watch: Watch,
-    /// The callback that wakes the waiter.
     wake: Arc<dyn Wake>,
 }
 

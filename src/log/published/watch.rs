@@ -53,12 +53,12 @@ pub(crate) struct Watch {
     /// The log's truncation counter when the wait began. Each truncation changes the counter.
     truncations: u64,
     /// The position of the awaited offset, from which the bytes for `min_bytes` are counted.
-    from: Option<Place>,
+    from: Option<BatchPlace>,
 }
 
 /// The position of a batch in a segment file. It is valid while the truncation counter equals `truncations`.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct BatchPlace {
     truncations: u64,
     segment_base: Offset,
     position: u64,
@@ -79,13 +79,13 @@ impl Watch {
 
     /// Whether [`Published::check_watch`] would return an offset or report a truncation. This may run under the append lock.
     pub(super) fn is_due(&mut self, log: &Published) -> bool {
-        self.passed(log).is_some() || self.truncated_to(log).is_some()
+        self.end_if_met(log).is_some() || self.truncated_to(log).is_some()
     }
 
     /// Returns the value of the awaited end, if the condition holds.
-    fn passed(&mut self, log: &Published) -> Option<Offset> {
+    fn end_if_met(&mut self, log: &Published) -> Option<Offset> {
         let (end, value) = log.ends_of(self.condition.kind);
-        (value > self.condition.offset && self.has_bytes(log, end, value)).then_some(value)
+        (value > self.condition.offset && self.has_min_bytes(log, end, value)).then_some(value)
     }
 
     /// If the log was truncated below the awaited offset during the wait, returns the lowest target, even if the log has grown again.
@@ -95,14 +95,12 @@ impl Watch {
         }
         let offset = self.condition.offset;
         let history = log.history.lock();
-        // `lower` applies each truncation since the wait began to `offset`, and returns the result if it is lower. A truncation's `target`
-        // is the log end offset after it.
         history.lower(offset, self.truncations, |removed| removed.target)
     }
 
     /// Whether there are at least `min_bytes` between the awaited offset and `upto`. An error counts as enough, so that the waiter
     /// wakes up and its read reports the error.
-    fn has_bytes(&mut self, log: &Published, end: LogEnd, upto: Offset) -> bool {
+    fn has_min_bytes(&mut self, log: &Published, end: LogEnd, upto: Offset) -> bool {
         let enough = self.condition.min_bytes;
         // If the awaited offset is deleted, the waiter must wake up too, because its read will fail.
         if enough <= 1 || self.condition.offset < log.start_offset() {
@@ -112,7 +110,7 @@ impl Watch {
         // A truncation may have moved the awaited offset, so the cached position is used only if there has been none.
         let from = match self.from {
             Some(known) if known.truncations == truncations => Ok(known),
-            _ => Place::of(log, self.condition.offset, end),
+            _ => BatchPlace::of(log, self.condition.offset, end),
         };
         let Ok(from) = from else {
             return true;
@@ -123,7 +121,7 @@ impl Watch {
     }
 }
 
-impl Place {
+impl BatchPlace {
     /// Returns the position of the first batch that reaches `offset`, or that of the log end if there is none.
     fn of(log: &Published, offset: Offset, end: LogEnd) -> Result<Self> {
         let place = |segment_base, position| Self {
@@ -147,9 +145,9 @@ impl Published {
     pub(crate) fn watch(&self, condition: Condition) -> Watch {
         let truncations = self.truncations();
         let (end, _) = self.ends();
-        // The position is needed only to count bytes. If it cannot be found now, `has_bytes` looks it up later.
+        // The position is needed only to count bytes. If it cannot be found now, `has_min_bytes` looks it up later.
         let from = if condition.min_bytes > 1 && condition.offset <= end.offset {
-            Place::of(self, condition.offset, end).ok()
+            BatchPlace::of(self, condition.offset, end).ok()
         } else {
             None
         };
@@ -165,7 +163,7 @@ impl Published {
     /// the truncation.
     pub(crate) fn check_watch(&self, watch: &mut Watch) -> Result<Option<Offset>> {
         self.local.check_open()?;
-        if let Some(value) = watch.passed(self) {
+        if let Some(value) = watch.end_if_met(self) {
             return Ok(Some(value));
         }
         if let Some(target) = watch.truncated_to(self) {
@@ -199,7 +197,13 @@ impl Published {
     }
 
     /// Counts the bytes from `from` to the batch that holds `upto`. Stops early once the count reaches `enough`.
-    fn bytes_between(&self, from: Place, end: LogEnd, upto: Offset, enough: u64) -> Result<u64> {
+    fn bytes_between(
+        &self,
+        from: BatchPlace,
+        end: LogEnd,
+        upto: Offset,
+        enough: u64,
+    ) -> Result<u64> {
         let mut bytes = 0u64;
         let segments = self.segments();
         let from_floor = segments.from_floor(from.segment_base);

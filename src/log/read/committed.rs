@@ -26,11 +26,8 @@ pub(super) fn upper_bound(
     if let Some(entry) = segment.with_indexes(|indexes| indexes.bound_above(position))? {
         return Ok(entry.offset);
     }
-    let above = segments
-        .from_floor(segment.base_offset())
-        .get(1)
-        .map(|next| next.base_offset());
-    Ok(above.unwrap_or(end.offset))
+    let next = segments.from_floor(segment.base_offset()).get(1);
+    Ok(next.map_or(end.offset, |next| next.base_offset()))
 }
 
 /// Recognizes the batches of aborted transactions, as Kafka's consumer does. The batches must be passed in offset order.
@@ -87,14 +84,14 @@ pub(super) fn overlapping(
     offsets: Range<Offset>,
     disproved: &[AbortedTxn],
 ) -> Result<Vec<AbortedTxn>> {
-    let mut found = searched(segments, offsets.clone(), disproved)?;
+    let mut found = entries_searched(segments, offsets.clone(), disproved)?;
     found.retain(|txn| txn.first_offset < offsets.end);
     Ok(found)
 }
 
 /// Returns the entries that the search of [`overlapping`] relies on. They include those that start after `offsets`, up to the one that
 /// ends the search.
-pub(super) fn searched(
+pub(super) fn entries_searched(
     segments: &SegmentList,
     offsets: Range<Offset>,
     disproved: &[AbortedTxn],

@@ -1,5 +1,4 @@
-//! Finds offsets by timestamp (tests/spec/log.md 6). Also finds the offsets that were lost to *salvage*, the repair that replaces corrupt
-//! batches with empty *filler* batches.
+//! Finds offsets by timestamp (tests/spec/log.md 6), and the offsets that were lost to salvage, which leaves empty *filler* batches.
 
 use std::ops::Range;
 use std::sync::Arc;

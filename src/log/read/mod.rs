@@ -41,11 +41,10 @@ const AHEAD_BYTES_MAX: usize = 64 * 1024;
 pub(super) struct Reader {
     local: Arc<LocalLog>,
     published: Arc<Published>,
-    /// The log end offset when the log was loaded. Below it, a transaction index may be truncated or missing, so an *audit* checks the
-    /// indexes against the log. This process has indexed all later transactions itself.
+    /// The log end offset when the log was loaded. Below it, a transaction index may be truncated or missing. This process has indexed all
+    /// later transactions itself.
     loaded_below: Offset,
-    /// The results of the audit, which finds the aborted transactions that the transaction indexes lack (`txn_audit.rs`).
-    /// Allocated at first use, because most logs have no transactions.
+    /// The results of checking the transaction indexes against the log. Allocated at first use, because most logs have no transactions.
     audit: Mutex<Option<Box<TxnAudit>>>,
 }
 
@@ -76,7 +75,7 @@ impl Reader {
         let lists_aborted = match options.isolation {
             Isolation::TxnCommitted => {
                 let read_upto = found.position + found.bytes as u64;
-                let Place { segments, end, .. } = &place;
+                let ReadStart { segments, end, .. } = &place;
                 // As in Kafka, the aborted transactions are listed up to an upper bound of the offsets read, not up to the exact end.
                 let bound = committed::upper_bound(segments, &place.segment, read_upto, *end)?;
                 // A corrupt index entry must not hide an aborted transaction.
@@ -105,7 +104,7 @@ impl Reader {
         let (_, Some(place)) = self.locate(offset, &ReadOptions::default(), &mut [])? else {
             return Ok(());
         };
-        let Place {
+        let ReadStart {
             segment, extent, ..
         } = place;
         let scan = BatchScan::headers(Arc::clone(segment.file()), 0..extent.bytes);
@@ -138,7 +137,7 @@ impl Reader {
         start: Offset,
         options: &ReadOptions,
         buffer: &mut [u8],
-    ) -> Result<(ReadResult, Option<Place>)> {
+    ) -> Result<(ReadResult, Option<ReadStart>)> {
         self.local.check_open()?;
         let (end, watermarks) = self.published.ends();
         let log_start = self.published.start_offset();
@@ -159,7 +158,6 @@ impl Reader {
                 .error(ErrorKind::OffsetOutOfRange, text)
                 .at_offset(start));
         }
-        // The first offset that this read may not return.
         let upper = options.isolation.limit(end, watermarks);
         let empty = ReadResult {
             bytes: 0,
@@ -177,11 +175,9 @@ impl Reader {
             is_first_larger: false,
         };
         if start >= upper {
-            // There is nothing to read. That is an error if corruption has caused it, which can happen in two ways.
-            // One: a read-only log ends early, because a corrupt batch *blocks* it.
+            // There is nothing to read. That is an error if corruption has ended a read-only log early, or has destroyed the marker of
+            // the transaction at which the read stops.
             self.published.check_not_blocked()?;
-            // Two: the read has stopped below the high watermark, at a transaction that only seems open because its marker
-            // is corrupt.
             if upper < watermarks.high_watermark {
                 self.check_no_lost_marker()?;
             }
@@ -201,35 +197,32 @@ impl Reader {
                 break;
             }
             let extent = end.extent_of(segment, from_floor.get(i + 1));
-            // `complete` is the size of the segment's fully written batches, and `readable` that of its batches below `upper`.
-            let complete = extent.bytes;
-            let readable = if is_above {
+            let readable_bytes = if is_above {
                 0
             } else if upper == end.offset {
-                complete
+                extent.bytes
             } else {
                 segment.bytes_below(upper, extent)?
             };
-            // The first batch must start within the `searched` bytes. Like Kafka, `AtMaxBytes` accepts a batch that is not readable, and
-            // then returns its position with no bytes.
-            let searched = match options.cut {
-                ReadCut::AtMaxBytes => complete,
-                ReadCut::BehindBatch => readable,
+            // Like Kafka, `AtMaxBytes` accepts a batch that is not readable, and then returns its position with no bytes.
+            let searched_bytes = match options.cut {
+                ReadCut::AtMaxBytes => extent.bytes,
+                ReadCut::BehindBatch => readable_bytes,
             };
-            let Some((first, held_bytes)) = segment.locate(start, extent, ahead)? else {
+            let Some((first, prefetched_bytes)) = segment.locate(start, extent, ahead)? else {
                 continue;
             };
-            if first.position >= searched {
+            if first.position >= searched_bytes {
                 // The batch is not readable yet. If `upper` is inside it, continuing at `upper` would skip its first records. So the next
                 // read starts at the batch, but not before `start`.
                 next_offset = next_offset.min(first.base_offset.max(start));
                 continue;
             }
-            let place = Place {
+            let place = ReadStart {
                 segment: Arc::clone(segment),
                 first,
-                held_bytes,
-                readable,
+                prefetched_bytes,
+                readable_bytes,
                 extent,
                 segments: Arc::clone(&segments),
                 end,
@@ -247,26 +240,25 @@ impl Reader {
 }
 
 /// The location of a read's first batch, with the segment list and the log end that the read uses.
-struct Place {
+struct ReadStart {
     segment: Arc<Segment>,
     /// The batch that holds the requested offset, or else the next batch.
     first: BatchPosition,
     /// How many bytes, from the start of that batch, the search has already read into the buffer.
-    held_bytes: usize,
-    /// How many bytes of the segment may be read.
-    readable: u64,
+    prefetched_bytes: usize,
+    readable_bytes: u64,
     /// The completely written bytes of the segment, and the offset that bounds its batches.
     extent: Extent,
     segments: Arc<SegmentList>,
     end: LogEnd,
 }
 
-impl Place {
+impl ReadStart {
     /// Records in `found` the *run* of consecutive valid batches in the `len` bytes from the first batch on.
     #[inline]
-    fn take_run(&self, run: &Run, len: usize, cut: ReadCut, found: &mut ReadResult) {
+    fn record_run(&self, run: &Run, len: usize, cut: ReadCut, found: &mut ReadResult) {
         let first = &self.first;
-        // `AtMaxBytes` includes a partial batch at the end, unless corruption follows the valid batches (`is_blocked`).
+        // `AtMaxBytes` includes a partial batch at the end, unless corruption follows the valid batches.
         found.bytes = match cut {
             ReadCut::AtMaxBytes if !run.is_blocked => len,
             _ => to_usize(run.end - first.position),
@@ -283,7 +275,7 @@ impl Place {
     }
 
     /// Whether the first batch is too large to return.
-    fn is_first_left_out(&self, options: &ReadOptions) -> bool {
+    fn is_first_too_large(&self, options: &ReadOptions) -> bool {
         options.max_bytes < self.first.size_bytes as usize
             && options.first_batch == FirstBatch::IfItFits
     }
@@ -294,7 +286,7 @@ impl Place {
             segment_base_offset: self.segment.base_offset(),
             position: self.first.position,
             // As in Kafka, a read of 0 bytes does not set this flag (tests/spec/log.md 2.12).
-            is_first_larger: self.is_first_left_out(options) && options.max_bytes > 0,
+            is_first_larger: self.is_first_too_large(options) && options.max_bytes > 0,
             ..*empty
         }
     }
@@ -305,7 +297,9 @@ impl Place {
             FirstBatch::Always => options.max_bytes.max(self.first.size_bytes as usize),
             FirstBatch::IfItFits => options.max_bytes,
         };
-        wanted.min(to_usize(self.readable.saturating_sub(self.first.position)))
+        wanted.min(to_usize(
+            self.readable_bytes.saturating_sub(self.first.position),
+        ))
     }
 }
 
@@ -324,8 +318,7 @@ fn with_position(
     let mut place = (end.segment_base, end.position);
     if start < end.offset {
         for segment in segments.from_floor(start) {
-            let complete = end.bytes_of(segment);
-            if let Some(position) = segment.position_of(start, complete)? {
+            if let Some(position) = segment.position_of(start, end.bytes_of(segment))? {
                 place = (segment.base_offset(), position);
                 break;
             }
@@ -339,8 +332,8 @@ fn with_position(
 }
 
 /// Fills the part of `buffer` that the search has not read yet. Returns how many bytes the buffer holds.
-fn fill(place: &Place, buffer: &mut [u8]) -> Result<usize> {
-    let held = place.held_bytes.min(buffer.len());
+fn fill(place: &ReadStart, buffer: &mut [u8]) -> Result<usize> {
+    let held = place.prefetched_bytes.min(buffer.len());
     match buffer.get_mut(held..) {
         Some(rest) if !rest.is_empty() => {
             let at = place.first.position + held as u64;
@@ -352,18 +345,18 @@ fn fill(place: &Place, buffer: &mut [u8]) -> Result<usize> {
 
 /// Reads the batches from `place` on into `buffer`. Also returns whether any of them is transactional.
 fn read_segment(
-    place: &Place,
+    place: &ReadStart,
     buffer: &mut [u8],
     options: &ReadOptions,
     empty: &ReadResult,
 ) -> Result<(ReadResult, bool)> {
-    let Place { segment, first, .. } = place;
+    let ReadStart { segment, first, .. } = place;
     let mut found = place.empty_result(options, empty);
     let wanted = place.wanted_bytes(options);
     let needed = match options.cut {
         // Exactly the bytes that Kafka returns, which may end inside a batch.
         ReadCut::AtMaxBytes => wanted,
-        ReadCut::BehindBatch if place.is_first_left_out(options) => return Ok((found, false)),
+        ReadCut::BehindBatch if place.is_first_too_large(options) => return Ok((found, false)),
         ReadCut::BehindBatch => first.size_bytes as usize,
     };
     if buffer.len() < needed {
@@ -383,7 +376,7 @@ fn read_segment(
     let read = fill(place, buffer)?;
     let upto = first.position + read as u64;
     let run = segment.run_from(first, upto, place.extent, buffer.get(..read))?;
-    place.take_run(&run, read, options.cut, &mut found);
+    place.record_run(&run, read, options.cut, &mut found);
     if run.batches == 0 && options.cut == ReadCut::BehindBatch {
         // The file is shorter than what was published: another process truncated it.
         return Err(Error::corrupt(format!(

@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::Reader;
-use super::committed::searched;
+use super::committed::entries_searched;
 use super::txn_claims::Claims;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::Batch;
@@ -81,8 +81,7 @@ impl Reader {
             audit.last_erasure = last_erasure;
             audit.reloaded_below = self.published.end_offset();
         }
-        // `loaded_below` is the log end offset when the indexes were last read from their files. This process has indexed all later
-        // transactions itself, so only the segments below that offset are checked.
+        // This process has indexed the transactions after the last load itself, so only the segments below that offset are checked.
         let loaded_below = self.loaded_below.max(audit.reloaded_below);
         let mut doubted = offsets.start..offsets.end.min(loaded_below);
         // But the segment that was active then has both kinds of entries, and a corrupt one may seem to reach the later transactions.
@@ -153,9 +152,8 @@ impl Reader {
         let next_base = segments
             .get(1)
             .map_or(end.offset, |next| next.base_offset());
-        let mut claims = Claims::new(searched(all, base..next_base, &audit.disproved)?);
+        let mut claims = Claims::new(entries_searched(all, base..next_base, &audit.disproved)?);
         let (unindexed, disproved) = (&mut audit.unindexed, &mut audit.disproved);
-        // Tracks the open transactions. `txns.batch` returns a transaction if the batch is the marker that aborts it.
         let mut txns = TxnReplay::default();
         let start = self.published.start_offset();
         for (i, (segment, limit)) in with_limits(segments, end.offset).enumerate() {
@@ -196,7 +194,7 @@ impl Reader {
                             LostMarkers::Unknown => {
                                 audit
                                     .lost_markers
-                                    .insert(lost.offsets.start, lost_marker(segment, &lost));
+                                    .insert(lost.offsets.start, lost_marker_error(segment, &lost));
                                 txns = TxnReplay::default();
                             }
                         }
@@ -233,7 +231,7 @@ impl Reader {
     }
 }
 
-fn lost_marker(segment: &Segment, lost: &Corruption) -> Error {
+fn lost_marker_error(segment: &Segment, lost: &Corruption) -> Error {
     let path = segment.path(SegmentFileKind::Log);
     let text = format!(
         "{}: {lost}; committed reads stop at an open transaction whose marker may have been there; commit or abort that transaction again",

@@ -9,7 +9,7 @@
 
 use std::os::fd::RawFd;
 
-use super::{Place, ReadCut, ReadOptions, ReadResult, Reader};
+use super::{ReadCut, ReadOptions, ReadResult, ReadStart, Reader};
 use crate::error::Result;
 use crate::io::{PinMemory, PinnedBytes};
 use crate::log::dir::PinCount;
@@ -127,7 +127,6 @@ impl Reader {
         options: &ReadOptions,
         check: HeaderCheck,
     ) -> Result<View> {
-        // `place` is the location of the first batch, if there is one. `empty` is a read result that has no batches yet.
         let (empty, place) = self.locate(start, options, &mut [])?;
         let readable_upto = empty.readable_upto(options.isolation);
         let (found, end) = match &place {
@@ -139,7 +138,6 @@ impl Reader {
                 .segment
                 .file()
                 .pin(found.position..end, PinMemory::Mapped)?,
-            // An empty view pins nothing.
             _ => PinnedBytes::copied(Vec::new()),
         };
         let bytes = pinned.len() as u64;
@@ -156,7 +154,7 @@ impl Reader {
     }
 }
 
-impl Place {
+impl ReadStart {
     /// Determines the batches of a view that starts here, and its end position, which is `None` if the first batch is too large.
     /// Only batch headers are read.
     fn view_of(
@@ -166,7 +164,7 @@ impl Place {
         empty: &ReadResult,
     ) -> Result<(ReadResult, Option<u64>)> {
         let mut found = self.empty_result(options, empty);
-        if options.cut == ReadCut::BehindBatch && self.is_first_left_out(options) {
+        if options.cut == ReadCut::BehindBatch && self.is_first_too_large(options) {
             return Ok((found, None));
         }
         let len = self.wanted_bytes(options);
@@ -179,7 +177,7 @@ impl Place {
                 .segment
                 .unchecked_run_from(&self.first, upto, self.extent)?,
         };
-        self.take_run(&run, len, options.cut, &mut found);
+        self.record_run(&run, len, options.cut, &mut found);
         Ok((found, Some(found.position + found.bytes as u64)))
     }
 }

@@ -5,7 +5,7 @@
 
 #![allow(clippy::inline_always)] // These functions run for every record.
 
-use super::records::{Findings, Rules};
+use super::records::{Rules, Violations};
 use crate::error::{Error, Result};
 use crate::format::batch::{Batch, set_max_timestamp, stamp};
 use crate::format::control::read_control_batch;
@@ -22,7 +22,7 @@ pub(super) enum OffsetRule {
     Any,
 }
 
-/// A summary of the records so far. Invalid records go into a separate [`Findings`], so that the summary fits in registers.
+/// A summary of the records so far. Invalid records go into a separate [`Violations`], so that the summary fits in registers.
 struct Summary {
     /// The index of the next record.
     index: i64,
@@ -46,14 +46,14 @@ impl Summary {
         timestamp: TimestampMs,
         offset: Offset,
         checks: &Checks<'_>,
-        findings: &mut Findings,
+        violations: &mut Violations,
     ) {
-        let finding = checks
+        let violation = checks
             .rules
-            .finding(has_key, timestamp, checks.declares_append_time);
-        if let Some(finding) = finding {
+            .violation(has_key, timestamp, checks.declares_append_time);
+        if let Some(violation) = violation {
             let index = to_index(self.index);
-            findings.add(finding, index, timestamp, offset, checks.rules);
+            violations.add(violation, index, timestamp, offset, checks.rules);
         }
         if offset.0 != self.index && self.misplaced.is_none() {
             self.misplaced = Some(self.index);
@@ -75,7 +75,7 @@ struct Checks<'r> {
 
 /// Validates the records of `batch`. Returns a copy with base offset 0, and with the timestamp type and max timestamp that the
 /// topic requires.
-pub(super) fn keep(
+pub(super) fn validate_in_place(
     batch: &Batch<'_>,
     offsets: OffsetRule,
     rules: &Rules,
@@ -126,15 +126,14 @@ pub(super) fn keep(
 fn check_uncompressed(batch: &Batch<'_>, checks: &Checks<'_>) -> Result<Summary> {
     let header = *batch.header();
     let mut summary = Summary::START;
-    let mut findings = Findings::default();
-    // `skim` checks the structure of each record without copying it, and continues as long as the closure returns true.
+    let mut violations = Violations::default();
     skim(batch.records_bytes(), header.record_count, |brief| {
         let timestamp = brief.timestamp(&header);
         let offset = brief.offset(&header);
-        summary.add(brief.has_key, timestamp, offset, checks, &mut findings);
+        summary.add(brief.has_key, timestamp, offset, checks, &mut violations);
         true
     })?;
-    findings.into_result()?;
+    violations.into_result()?;
     Ok(summary)
 }
 
@@ -144,7 +143,7 @@ fn check_compressed(
     decoder: &mut RecordDecoder,
 ) -> Result<Summary> {
     let mut summary = Summary::START;
-    let mut findings = Findings::default();
+    let mut violations = Violations::default();
     decoder.begin(batch)?;
     while let Some(record) = decoder.next(batch)? {
         let has_key = record.key.is_some();
@@ -153,9 +152,9 @@ fn check_compressed(
             record.timestamp,
             record.offset,
             checks,
-            &mut findings,
+            &mut violations,
         );
     }
-    findings.into_result()?;
+    violations.into_result()?;
     Ok(summary)
 }

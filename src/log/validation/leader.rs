@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::in_place::{OffsetRule, keep};
+use super::in_place::{OffsetRule, validate_in_place};
 use super::rebuild::{check_structure, rebuild};
 use super::records::Rules;
 use super::scratch::with_scratch;
@@ -63,7 +63,7 @@ pub(in crate::log) fn validate_leader(
     config: &LogConfig,
     now: TimestampMs,
 ) -> Result<Validated> {
-    let Some((_, first)) = analysis.batches.first() else {
+    let Some((first_range, first)) = analysis.batches.first() else {
         return Err(Error::invalid_record("an append has no batch"));
     };
     // An append has exactly one batch. The exception is uncompressed messages of magic 0 or 1, where each message counts as a batch.
@@ -76,18 +76,16 @@ pub(in crate::log) fn validate_leader(
     }
     let rules = Rules::new(config, now);
     let batch_at = |range: &Range<usize>| Batch::new(bytes.get(range.clone()).unwrap_or_default());
-    // Each header is checked only when its batch is reached, so errors in the records of earlier batches come first.
-    let batches = || {
-        analysis.batches.iter().map(|(range, header)| {
-            check_batch(first, header, origin)?;
-            batch_at(range)
-        })
-    };
     let stored = with_scratch(config, |scratch| match strategy(analysis, origin, config) {
-        Strategy::Keep(offsets) => match batches().next() {
-            Some(batch) => keep(&batch?, offsets, &rules, &mut scratch.decoder),
-            None => Err(Error::invalid_record("an append has no batch")),
-        },
+        Strategy::Keep(offsets) => {
+            check_batch(first, first, origin)?;
+            validate_in_place(
+                &batch_at(first_range)?,
+                offsets,
+                &rules,
+                &mut scratch.decoder,
+            )
+        }
         Strategy::Rebuild(target) => {
             if analysis.source_codec == Codec::None && target.codec == Codec::None {
                 // Without compression, a rebuild only converts magic 0 or 1 to magic 2. In that case Kafka reports a malformed
@@ -95,8 +93,13 @@ pub(in crate::log) fn validate_leader(
                 let all = analysis.batches.iter().map(|(range, _)| batch_at(range));
                 check_structure(all, &mut scratch.decoder)?;
             }
+            // Each header is checked only when its batch is reached, so errors in the records of earlier batches come first.
+            let batches = analysis.batches.iter().map(|(range, header)| {
+                check_batch(first, header, origin)?;
+                batch_at(range)
+            });
             let limit = config.max_message_bytes;
-            let rebuilt = rebuild(batches(), first, target, &rules, limit, scratch)?;
+            let rebuilt = rebuild(batches, first, target, &rules, limit, scratch)?;
             let size_bytes = Batch::new(&rebuilt)?.header().size_bytes;
             ensure_batch_size(size_bytes, limit)?;
             Ok(rebuilt)
@@ -161,17 +164,16 @@ fn check_batch(first: &BatchHeader, header: &BatchHeader, origin: Origin) -> Res
     if !header.is_v2() {
         return Ok(());
     }
-    // The number of offsets that the batch covers. A client's batch must have a record for each.
-    let range = i64::from(header.last_offset_delta()) + 1;
+    let offset_count = i64::from(header.last_offset_delta()) + 1;
     let is_client = origin == Origin::Client;
-    // `flaws` feeds Kafka's metrics of invalid records. Kafka makes these checks only for clients, so only their failures count.
+    // Kafka makes these checks only for clients, so only their failures count in the metrics of invalid records.
     let flaws = RecordFlaws {
         offset_or_sequence: u64::from(is_client),
         ..RecordFlaws::default()
     };
-    if header.record_count <= 0 || (is_client && range != i64::from(header.record_count)) {
+    if header.record_count <= 0 || (is_client && offset_count != i64::from(header.record_count)) {
         return Err(Error::invalid_record(format!(
-            "a batch claims {} records over {range} offsets",
+            "a batch claims {} records over {offset_count} offsets",
             header.record_count
         ))
         .with_flaws(flaws));

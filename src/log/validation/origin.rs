@@ -22,9 +22,4 @@ impl Origin {
     pub(super) const fn brings_offsets(self) -> bool {
         matches!(self, Self::Replication | Self::RaftLeader)
     }
-
-    /// Whether `max.message.bytes` applies.
-    pub(super) const fn has_size_limit(self) -> bool {
-        !matches!(self, Self::Replication)
-    }
 }

@@ -4,7 +4,7 @@
 //! Implements tests/spec/state.md 3.9 and 3.10.
 
 use super::leader::Target;
-use super::records::{Finding, Findings, Rules};
+use super::records::{Rules, Violation, Violations};
 use super::scratch::Scratch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader, TimestampType};
@@ -48,30 +48,30 @@ pub(super) fn rebuild<'a>(
     };
     for batch in batches {
         let batch = batch?;
-        let mut findings = Findings::default();
+        let mut violations = Violations::default();
         let mut index = 0;
         decoder.begin(&batch)?;
         while let Some(parts) = decoder.advance(&batch)? {
             let record = decoder.view(&batch, &parts);
             // A foreign record is an inner message whose magic differs from that of its wrapper.
-            let finding = if decoder.is_foreign() {
-                Some(Finding::Magic)
+            let violation = if decoder.is_foreign() {
+                Some(Violation::Magic)
             } else {
                 let is_append_time = record.timestamp_type == TimestampType::LogAppendTime;
-                rules.finding(record.key.is_some(), record.timestamp, is_append_time)
+                rules.violation(record.key.is_some(), record.timestamp, is_append_time)
             };
-            match finding {
-                Some(finding) => {
-                    findings.add(finding, index, record.timestamp, record.offset, rules);
+            match violation {
+                Some(violation) => {
+                    violations.add(violation, index, record.timestamp, record.offset, rules);
                 }
-                None if findings.is_empty() => new.push(index, &record)?,
+                None if violations.is_empty() => new.push(index, &record)?,
                 // The append will fail, so the remaining records are only checked.
                 None => {}
             }
             index += 1;
         }
         // As in Kafka, record errors end the append after their batch, and later batches are not checked (tests/spec/state.md 3.5).
-        findings.into_result()?;
+        violations.into_result()?;
     }
     if let Some(error) = new.rejected {
         return Err(error);
@@ -128,7 +128,7 @@ impl NewBatch<'_> {
             return Ok(());
         }
         if record.timestamp < TimestampMs::NONE {
-            self.rejected = Some(negative(index, record.timestamp));
+            self.rejected = Some(negative_timestamp(index, record.timestamp));
         } else if !self.is_too_large {
             self.builder
                 .push(record.timestamp, record.key, record.value, record.headers)?;
@@ -142,7 +142,7 @@ impl NewBatch<'_> {
 }
 
 #[cold]
-fn negative(index: usize, timestamp: TimestampMs) -> Error {
+fn negative_timestamp(index: usize, timestamp: TimestampMs) -> Error {
     Error::new(
         ErrorKind::InvalidTimestamp,
         format!(

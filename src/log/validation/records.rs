@@ -5,8 +5,6 @@
 
 #![allow(clippy::inline_always)] // The check runs for every record.
 
-use std::fmt::Write as _;
-
 use crate::config::{LogConfig, TimestampType};
 use crate::error::{Error, ErrorKind, RecordError, RecordFlaws, Result};
 use crate::format::builder::BatchBuilder;
@@ -31,7 +29,7 @@ pub(super) struct Rules {
 
 /// The reason why a record is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Finding {
+pub(super) enum Violation {
     /// Its magic differs from that of the compressed wrapper message that contains it.
     Magic,
     /// It has no key, and the topic is compacted.
@@ -60,23 +58,23 @@ impl Rules {
 
     /// Returns the first rule that a record breaks, if any. `declares_append_time` says whether its batch has the type LogAppendTime.
     #[inline(always)]
-    pub(super) fn finding(
+    pub(super) fn violation(
         &self,
         has_key: bool,
         timestamp: TimestampMs,
         declares_append_time: bool,
-    ) -> Option<Finding> {
+    ) -> Option<Violation> {
         if self.needs_key && !has_key {
-            return Some(Finding::NullKey);
+            return Some(Violation::NullKey);
         }
         if self.keeps_create_time && timestamp != TimestampMs::NONE {
             // The subtractions wrap on overflow, as in Kafka.
             let is_out_of_range = self.is_too_old(timestamp)
                 || timestamp.0.wrapping_sub(self.now) > self.after_max_ms;
-            return is_out_of_range.then_some(Finding::Timestamp);
+            return is_out_of_range.then_some(Violation::Timestamp);
         }
         // The topic uses LogAppendTime, or the record has no timestamp. As in Kafka, the timestamp type is checked only in these cases.
-        declares_append_time.then_some(Finding::AppendTime)
+        declares_append_time.then_some(Violation::AppendTime)
     }
 
     #[inline(always)]
@@ -99,18 +97,23 @@ impl Rules {
         )
     }
 
-    /// Returns Kafka's record error for `finding`. The caller sets its `index`.
-    fn describe(&self, finding: Finding, timestamp: TimestampMs, offset: Offset) -> RecordError {
-        let (kind, message) = match finding {
-            Finding::Magic => (
+    /// Returns Kafka's record error for `violation`. The caller sets its `index`.
+    fn describe(
+        &self,
+        violation: Violation,
+        timestamp: TimestampMs,
+        offset: Offset,
+    ) -> RecordError {
+        let (kind, message) = match violation {
+            Violation::Magic => (
                 ErrorKind::InvalidRecord,
                 format!("The magic of the message with offset {offset} does not match outer magic"),
             ),
-            Finding::NullKey => (
+            Violation::NullKey => (
                 ErrorKind::InvalidRecord,
                 "Compacted topic cannot accept message without key".to_owned(),
             ),
-            Finding::Timestamp => (
+            Violation::Timestamp => (
                 ErrorKind::InvalidTimestamp,
                 format!(
                     "Timestamp {timestamp} of message with offset {offset} is out of range. \
@@ -119,7 +122,7 @@ impl Rules {
                     self.now.wrapping_add(self.after_max_ms)
                 ),
             ),
-            Finding::AppendTime => (
+            Violation::AppendTime => (
                 ErrorKind::InvalidTimestamp,
                 format!(
                     "Invalid timestamp type in message with offset {offset}. \
@@ -137,7 +140,7 @@ impl Rules {
 
 /// The invalid records of one batch.
 #[derive(Default)]
-pub(super) struct Findings {
+pub(super) struct Violations {
     /// The errors of the first [`LISTED_MAX`] invalid records.
     listed: Vec<RecordError>,
     count: usize,
@@ -147,7 +150,7 @@ pub(super) struct Findings {
     timestamp_error: Option<String>,
 }
 
-impl Findings {
+impl Violations {
     /// Whether all records so far were valid.
     pub(super) fn is_empty(&self) -> bool {
         self.count == 0
@@ -157,28 +160,28 @@ impl Findings {
     #[cold]
     pub(super) fn add(
         &mut self,
-        finding: Finding,
+        violation: Violation,
         index: usize,
         timestamp: TimestampMs,
         offset: Offset,
         rules: &Rules,
     ) {
         self.count += 1;
-        match finding {
-            Finding::Magic => self.flaws.magic += 1,
-            Finding::NullKey => self.flaws.no_key += 1,
-            Finding::Timestamp => {
+        match violation {
+            Violation::Magic => self.flaws.magic += 1,
+            Violation::NullKey => self.flaws.no_key += 1,
+            Violation::Timestamp => {
                 self.timestamp_error
                     .get_or_insert_with(|| rules.explain_range(timestamp));
             }
-            Finding::AppendTime => {
+            Violation::AppendTime => {
                 self.timestamp_error.get_or_insert_with(|| {
                     "the batch has the timestamp type LogAppendTime, which only the log may set; use CreateTime".to_owned()
                 });
             }
         }
         if self.listed.len() < LISTED_MAX {
-            let error = rules.describe(finding, timestamp, offset);
+            let error = rules.describe(violation, timestamp, offset);
             self.listed.push(RecordError { index, ..error });
         }
     }
@@ -200,31 +203,22 @@ impl Findings {
             )
             .because(why)
         } else {
+            let describe = |error: &RecordError| {
+                format!(
+                    "RecordError(batchIndex={}, message='{}')",
+                    error.index, error.message
+                )
+            };
+            let first_three: Vec<_> = self.listed.iter().take(3).map(describe).collect();
             Error::invalid_record(format!(
                 "One or more records have been rejected due to {} record errors in total, and only showing the \
                  first three errors at most: [{}]",
                 self.count,
-                first_three(&self.listed)
+                first_three.join(", ")
             ))
         };
         Err(error.with_flaws(self.flaws).with_record_errors(self.listed))
     }
-}
-
-fn first_three(errors: &[RecordError]) -> String {
-    let mut text = String::new();
-    for error in errors.iter().take(3) {
-        if !text.is_empty() {
-            text.push_str(", ");
-        }
-        // Writing to a string does not fail.
-        let _ = write!(
-            text,
-            "RecordError(batchIndex={}, message='{}')",
-            error.index, error.message
-        );
-    }
-    text
 }
 
 /// Validates the records in `builder`. Usually its summary is enough: the lowest and highest timestamp, and whether a key is null.
@@ -242,22 +236,21 @@ pub(in crate::log) fn check_built(
     // If the lowest and the highest timestamp are in range, all are, provided that no difference from `now` overflows. A builder has
     // no timestamp below -1, and -1 is not compared. So with `now >= 0` both operands are non-negative, and cannot overflow.
     let has_keys = !builder.has_null_key();
-    let is_valid = |time| rules.finding(has_keys, time, false).is_none();
+    let is_valid = |time| rules.violation(has_keys, time, false).is_none();
     if extremes.into_iter().all(is_valid) && now.0 >= 0 {
         return Ok(());
     }
-    let mut findings = Findings::default();
+    let mut violations = Violations::default();
     let mut index = 0;
-    // `skim` passes the deltas of each record and whether it has a key, and continues as long as the closure returns true.
     skim(builder.records_bytes(), builder.record_count(), |brief| {
         let base = builder.base_timestamp().0;
         let timestamp = TimestampMs(base.wrapping_add(brief.timestamp_delta));
-        if let Some(finding) = rules.finding(brief.has_key, timestamp, false) {
+        if let Some(violation) = rules.violation(brief.has_key, timestamp, false) {
             let offset = Offset(i64::from(brief.offset_delta));
-            findings.add(finding, index, timestamp, offset, &rules);
+            violations.add(violation, index, timestamp, offset, &rules);
         }
         index += 1;
         true
     })?;
-    findings.into_result()
+    violations.into_result()
 }

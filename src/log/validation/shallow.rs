@@ -80,8 +80,7 @@ pub(in crate::log) fn analyze(
             is_skipping = true;
             continue;
         }
-        // An offset that does not increase is reported last, after the errors of `check` and an unknown codec. It is an error only if the
-        // batches keep their offsets (`brings_offsets`), as those of a follower or a Raft leader do.
+        // An offset that does not increase is reported last, after the errors of `check` and an unknown codec.
         let is_rising = found.last_offset < header.last_offset;
         check(batch, &header, origin, leader_epoch, max_message_bytes)?;
         let codec = header.attributes.codec()?;
@@ -135,7 +134,7 @@ fn check(
         .at_offset(header.base_offset));
     }
     // A follower is exempt from `max.message.bytes`.
-    if origin.has_size_limit() {
+    if origin != Origin::Replication {
         ensure_batch_size(header.size_bytes, max_message_bytes)?;
     }
     if !is_whole {
