@@ -42,16 +42,10 @@ pub struct FirstDirty {
 #[must_use]
 pub fn first_dirty(checkpoint: Option<Offset>, bounds: &LogBounds) -> FirstDirty {
     let stored = checkpoint.unwrap_or(bounds.start);
-    if stored < bounds.start || stored > bounds.end {
-        FirstDirty {
-            offset: bounds.start,
-            rewrites_checkpoint: true,
-        }
-    } else {
-        FirstDirty {
-            offset: stored,
-            rewrites_checkpoint: false,
-        }
+    let is_outside = stored < bounds.start || stored > bounds.end;
+    FirstDirty {
+        offset: if is_outside { bounds.start } else { stored },
+        rewrites_checkpoint: is_outside,
     }
 }
 
@@ -100,12 +94,13 @@ pub fn first_uncleanable(
     let active = segments.last().map_or(bounds.end, |active| active.base);
     let mut bound = bounds.last_stable.min(active);
     if min_lag_ms > 0 {
-        // A segment with a timestamp after this time is too young to be cleaned.
         let young_after = now.0.wrapping_sub(min_lag_ms);
         let young = non_active(segments, first_dirty)
             .iter()
             .find(|segment| segment.largest_timestamp.0 > young_after);
-        bound = young.map_or(bound, |young| bound.min(young.base));
+        if let Some(young) = young {
+            bound = bound.min(young.base);
+        }
     }
     first_dirty.max(bound)
 }
@@ -123,10 +118,9 @@ pub fn compaction_delay_ms(
         .filter(|time| time.0 > 0)
         .min()
         .map_or(i64::MAX, |time| time.0);
-    // A batch with a timestamp before this time is overdue.
-    let limit = now.0.wrapping_sub(max_lag_ms.max(0));
-    if earliest < limit {
-        limit.wrapping_sub(earliest)
+    let overdue_before = now.0.wrapping_sub(max_lag_ms.max(0));
+    if earliest < overdue_before {
+        overdue_before.wrapping_sub(earliest)
     } else {
         0
     }
@@ -161,7 +155,6 @@ impl Cleanable {
         let first_uncleanable = non_active(segments, uncleanable)
             .first()
             .map_or(active, |segment| segment.base);
-        // The total size of the segments that may hold offsets in `from..to`.
         let bytes = |from, to| -> u64 {
             let range = segment_range(segments, from, to);
             let covered = segments.get(range).unwrap_or_default();

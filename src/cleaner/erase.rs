@@ -6,16 +6,15 @@
 
 use std::sync::Arc;
 
-use super::output::{Files, aborted_by};
+use super::output::{Files, SEGMENT_BYTES_MAX, aborted_by};
 use super::pass::PassOptions;
 use super::rewrite::Rewriter;
 use super::source::Source;
-use super::superseded::Superseded;
 use crate::error::Result;
 use crate::format::record::Record;
 use crate::log::{Log, Shape, with_limits};
 use crate::segment::Segment;
-use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, to_usize};
+use crate::types::{Offset, TimestampMs};
 
 /// What was erased from a log, or would be erased.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,10 +40,7 @@ pub(crate) struct Eraser<'a> {
 impl<'a> Eraser<'a> {
     /// Creates an eraser for the records that `is_erased` chooses. `held_bytes_max` limits the memory for one batch.
     pub(crate) fn new(log: &'a Log, is_erased: Choice<'a>, held_bytes_max: Option<usize>) -> Self {
-        let body_bytes_max = to_usize(u64::from(log.config().max_decompressed_message_bytes));
-        // `Rewriter` and `PassOptions` are shared with compaction, which uses a bitmap of superseded records and an offset map. Erasing
-        // needs neither, so the bitmap is empty and the map gets 0 bytes.
-        let superseded = Superseded::new(Offset::ZERO, Offset::ZERO, 0);
+        let rewriter = Rewriter::for_predicates(log, held_bytes_max);
         Self {
             log,
             is_erased,
@@ -52,7 +48,7 @@ impl<'a> Eraser<'a> {
                 held_bytes_max,
                 ..PassOptions::new(log.now(), 0)
             },
-            rewriter: Rewriter::new(body_bytes_max, held_bytes_max, superseded),
+            rewriter,
         }
     }
 
@@ -64,12 +60,11 @@ impl<'a> Eraser<'a> {
     /// Removes the chosen records, and deletes the files that held them. Corruption anywhere in the log fails the call before any
     /// change, because a corrupt batch may hold such a record.
     pub(crate) fn erase(&mut self) -> Result<Erased> {
-        // First complete any segment replacement or truncation that failed halfway.
         self.log.resume()?;
-        // `shape` is the log's truncation counter. It is taken before the search, so that a truncation from here on is detected.
+        // This is taken before the search, so that a truncation from here on is detected.
         let (_, shape) = self.log.segments_and_shape();
         let (found, affected) = self.find()?;
-        // Delete the key index, klog's files for finding records by key. It may contain a key even if none of its records is left.
+        // The key index may contain a key even if none of its records is left.
         self.log.key_files().erase()?;
         if let Some(last) = affected.last() {
             // The active segment cannot be replaced, so roll it first if it is affected.
@@ -81,12 +76,12 @@ impl<'a> Eraser<'a> {
         }
         for segment in affected {
             let rewritten = self.rewrite(&segment, shape);
-            // Tell readers that keys may be gone. This precedes the error check, because a failed rewrite may have replaced the segment.
+            // This precedes the error check, because a failed rewrite may have replaced the segment.
             self.log.published().note_erasure();
             rewritten?;
             // Release and delete each old segment before rewriting the next, so that only one extra copy takes disk space.
             drop(segment);
-            // A replaced segment is normally deleted after a delay. Passing the largest possible time as "now" ends all such delays.
+            // At the largest possible time, every delayed deletion is due.
             self.log.remove_due(TimestampMs(i64::MAX))?;
         }
         // Segments that were removed from the log earlier, and still wait for their delayed deletion, may hold chosen records too. So
@@ -100,13 +95,11 @@ impl<'a> Eraser<'a> {
         let mut records = 0;
         let mut affected = Vec::new();
         let segments = self.log.segments();
-        // `limit` is the base offset of the next segment. `Source` reports a batch that reaches it as corrupt.
         for (segment, limit) in with_limits(segments.as_slice(), Offset::MAX) {
             let before = records;
             let mut source = Source::new(segment, 0..segment.size_bytes(), limit, &self.options);
             while let Some(scanned) = source.next()? {
                 let batch = source.reader.bytes_of(&scanned);
-                // `mark_dropped` is called only for its result, the number of chosen records in the batch.
                 records += batch
                     .and_then(|batch| self.rewriter.mark_dropped(&batch, self.is_erased))
                     .map_err(|e| source.name.locate(e, &scanned))?;
@@ -122,13 +115,11 @@ impl<'a> Eraser<'a> {
     /// Replaces a segment with a copy that lacks the chosen records. Fails if the log was truncated since `shape` was taken.
     fn rewrite(&mut self, segment: &Arc<Segment>, shape: Shape) -> Result<()> {
         let aborted = segment.aborted_txns()?;
-        // The copy may be as large as a segment file can be: 2^31 - 1 bytes, the same number as the largest relative offset.
-        let bytes_max = u64::from(MAX_RELATIVE_OFFSET);
         let mut files = Files::begin(
             self.log,
             segment.base_offset(),
             segment.modified()?,
-            bytes_max,
+            SEGMENT_BYTES_MAX,
         )?;
         let mut source = Source::new(segment, 0..segment.size_bytes(), Offset::MAX, &self.options);
         while let Some(scanned) = source.next()? {
@@ -138,7 +129,6 @@ impl<'a> Eraser<'a> {
                 .rewriter
                 .without(&batch, self.is_erased)
                 .map_err(locate)?;
-            // An abort marker takes its transaction index entry with it into the new segment.
             files.add(bytes, aborted_by(&aborted, &scanned.header))?;
         }
         files.finish()?;

@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::log::{Log, LogEnd, SegmentList, Shape};
 use crate::types::{Offset, TimestampMs};
 
-/// A snapshot of a log and its cleanable range. It is the input of a *pass*, one cleaning of the log.
+/// A snapshot of a log and its cleanable range. It is the input of a pass.
 #[derive(Clone, Debug)]
 pub struct Examined {
     /// The segments at the time of the snapshot.
@@ -58,7 +58,6 @@ pub fn examine(
     active: Active,
     now: TimestampMs,
 ) -> Result<Examined> {
-    // First complete any segment replacement or truncation that failed halfway.
     log.resume()?;
     let config = log.config();
     let (list, shape) = log.segments_and_shape();
@@ -107,7 +106,6 @@ pub fn examine(
     } else {
         let mut times = Vec::new();
         for properties in non_active(&segments, dirty.offset) {
-            // Look up the real segment with this base offset, to read its first batch.
             if let Some(segment) = list.floor(properties.base) {
                 times.extend(segment.first_batch_timestamp()?);
             }

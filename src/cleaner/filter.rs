@@ -141,7 +141,7 @@ pub enum Fate {
     KeepControl,
     /// The record is beyond the range that the offset map covers, so it is left for a later cleaning.
     KeepUnmapped,
-    /// The record has no key, so compaction cannot tell which record it replaces.
+    /// The record has no key, so compaction cannot know which record it replaces.
     DropNoKey,
     /// A later record has the same key.
     DropSuperseded,

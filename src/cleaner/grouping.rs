@@ -50,7 +50,7 @@ pub fn group_segments(
             .get(i + 1)
             .map_or(first_uncleanable, |next| next.base);
         match groups.last_mut() {
-            Some(group) if joins(&sum, segment, next_base, limits) => {
+            Some(group) if fits_in_group(&sum, segment, next_base, limits) => {
                 group.end = i + 1;
                 sum.log_bytes += segment.log_bytes;
                 sum.offset_index_bytes += segment.offset_index_bytes;
@@ -72,13 +72,17 @@ pub fn group_segments(
 
 /// Returns whether a segment may join the group whose totals are `sum`. `next_base` is the base offset of the following segment. An empty
 /// segment may join regardless of its offsets (KAFKA-12889).
-fn joins(sum: &SegmentSize, segment: &SegmentSize, next_base: Offset, limits: GroupLimits) -> bool {
-    // The largest relative offset that the group could have with this segment.
-    let span = next_base.0.wrapping_sub(1).wrapping_sub(sum.base.0);
+fn fits_in_group(
+    sum: &SegmentSize,
+    segment: &SegmentSize,
+    next_base: Offset,
+    limits: GroupLimits,
+) -> bool {
+    let relative_offset_max = next_base.0.wrapping_sub(1).wrapping_sub(sum.base.0);
     sum.log_bytes + segment.log_bytes <= limits.log_bytes
         && sum.offset_index_bytes + segment.offset_index_bytes <= limits.index_bytes
         && sum.time_index_bytes + segment.time_index_bytes <= limits.index_bytes
-        && (segment.log_bytes == 0 || span <= i64::from(MAX_RELATIVE_OFFSET))
+        && (segment.log_bytes == 0 || relative_offset_max <= i64::from(MAX_RELATIVE_OFFSET))
 }
 
 #[cfg(test)]

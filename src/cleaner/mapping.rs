@@ -60,8 +60,7 @@ pub(super) fn map_batch(
     // Each iteration decodes a chunk of records into `keys`, and then maps them. The cache misses of a chunk can thus overlap.
     loop {
         keys.clear();
-        // `give_usual` is the decoder's fast path. The keys are taken from the stored bytes here, so the batch must not be compressed
-        // ("inflating"). The fast path may stop early, and the `while` loop then decodes the rest of the chunk.
+        // The fast path takes the keys from the stored bytes, so the batch must not be compressed. It may stop early.
         if !decoder.is_inflating() {
             decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
                 let hash = match parts.key.of(batch.bytes()) {
@@ -83,7 +82,6 @@ pub(super) fn map_batch(
         if keys.is_empty() {
             return Ok(MapSpace::Available);
         }
-        // Prefetch the slots of these keys.
         map.warm(keys.iter().filter_map(|(_, hash)| *hash));
         for &(offset, hash) in keys.iter() {
             if let Some(hash) = hash {

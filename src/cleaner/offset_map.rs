@@ -233,7 +233,6 @@ impl OffsetMap {
     fn insert(&mut self, hash: KeyHash, offset: Offset, place: Place) -> Result<()> {
         let (numerator, denominator) = USED_BEFORE_GROWTH;
         let can_grow = self.homes < self.slots_max;
-        // Whether the keys, including the new one, would use more than that fraction of the homes.
         let is_crowded = (self.keys + 1) * denominator > self.homes * numerator;
         let place = if can_grow && is_crowded {
             self.grow()?;
@@ -324,11 +323,9 @@ impl OffsetMap {
     fn grow(&mut self) -> Result<()> {
         let wanted = (self.homes * 2).min(self.slots_max);
         // If the doubled size is within a factor of 1.5 of the maximum, grow to the maximum now and save a small last step.
-        let wanted = if wanted * 3 / 2 >= self.slots_max {
-            self.slots_max
-        } else {
-            wanted
-        };
+        if wanted * 3 / 2 >= self.slots_max {
+            return self.resize(self.slots_max);
+        }
         self.resize(wanted)
     }
 

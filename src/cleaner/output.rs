@@ -1,7 +1,6 @@
 //! Writes the new segments that replace a group of old ones.
 //!
-//! The new files have the suffix `.cleaned` until the *swap*, in which the log atomically replaces the old segments with them. They are
-//! complete and synced before that, and are deleted if the rewrite fails.
+//! The new files have the suffix `.cleaned` until the swap. They are complete and synced before that, and are deleted if the rewrite fails.
 //!
 //! Implements tests/spec/cleaner.md 4.5, 4.8, 4.9, 4.11 and docs/reference/compatibility.md D83, D86.
 
@@ -16,6 +15,8 @@ use crate::log::Log;
 use crate::segment::{Segment, SegmentWriter};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs};
 
+/// The largest size of a segment file: 2^31 - 1 bytes, the same number as the largest relative offset.
+pub(super) const SEGMENT_BYTES_MAX: u64 = MAX_RELATIVE_OFFSET as u64;
 /// Buffered batches are written once they reach this size.
 const WRITE_BYTES: usize = 1024 * 1024;
 
@@ -120,7 +121,6 @@ impl<'l> Files<'l> {
         if let Some(writer) = &mut self.writer
             && written > 0
         {
-            // `store` writes the bytes to the file. `commit` then adds the batches to the segment's size and indexes, and does not sync.
             writer.store(&self.buffer)?;
             writer.commit(&self.headers);
         }

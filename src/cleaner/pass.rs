@@ -25,14 +25,14 @@ use super::filter::{self, BatchRule, LastOfProducer, LegacyTombstones};
 use super::grouping::{GroupLimits, SegmentSize, group_segments};
 use super::mapping::{MapSpace, Mapping, map_batch};
 use super::offset_map::OffsetMap;
-use super::output::{Files, Output};
+use super::output::{Files, Output, SEGMENT_BYTES_MAX};
 use super::rewrite::{BatchDecision, Rewriter};
 use super::source::Source;
 use super::stats::{Cleaned, Stats};
 use super::superseded::Superseded;
 use super::throttle::Throttle;
 use super::transactions::{CleanedTransactions, Marker};
-use super::unchanged::{Unchanged, outweighs};
+use super::unchanged::{Unchanged, is_worth_keeping_apart};
 use super::watch::{CancelCheck, Phase, Reporter, Watch};
 use crate::config::{LogConfig, segment_ms_within};
 use crate::error::Result;
@@ -41,7 +41,7 @@ use crate::format::txn_index::AbortedTxn;
 use crate::format::{offset_index, time_index};
 use crate::log::{LastOfProducers, Log, LogEnd, SegmentList, Shape, with_limits};
 use crate::segment::Segment;
-use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, to_usize};
+use crate::types::{Offset, TimestampMs, to_usize};
 
 /// Whether a pass changes the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ impl PassOptions {
             now,
             map_bytes,
             load_factor: 0.9,
-            segment_bytes_max: u64::from(MAX_RELATIVE_OFFSET),
+            segment_bytes_max: SEGMENT_BYTES_MAX,
             read_bytes: READ_BYTES_MIN,
             held_bytes_max: None,
             purpose: Purpose::Clean,
@@ -222,7 +222,6 @@ impl<'a> Pass<'a> {
         let corrections = self
             .log
             .index_corrections(&self.segments, Offset::ZERO..self.dirty.first_uncleanable)?;
-        // `limit` is the base offset of the next segment.
         for (segment, limit) in with_limits(self.segments.as_slice(), Offset::MAX) {
             let mut aborted = segment.aborted_txns()?;
             if !corrections.disproved.is_empty() {
@@ -275,7 +274,6 @@ impl<'a> Pass<'a> {
         for group in groups {
             let bytes = group.iter().map(|segment| segment.size_bytes()).sum();
             let log = self.log;
-            // `rewriting` lets the copy use the disk space that is reserved for compaction.
             log.rewriting(bytes, || self.clean_group(&group, &mut copy))?;
         }
         Ok(end)
@@ -301,22 +299,24 @@ impl<'a> Pass<'a> {
     /// A transaction is listed under the segment of its marker, which follows its data. So the search starts at the segment that holds
     /// `from`, and may have to continue beyond `upper`.
     fn collect_aborted(&self, from: Offset, upper: Offset) -> Vec<AbortedTxn> {
-        // `floor` is the base offset of the segment that holds `from`.
-        let Some(&floor) = self.bases[..self.bases.partition_point(|base| *base <= from)].last()
-        else {
+        let floor = self
+            .bases
+            .partition_point(|base| *base <= from)
+            .checked_sub(1);
+        let Some(floor) = floor else {
             return Vec::new();
         };
         let log_start = self.log.start_offset();
-        let first = self.aborted.partition_point(|(base, _)| *base < floor);
+        let first = self
+            .aborted
+            .partition_point(|(base, _)| *base < self.bases[floor]);
         let mut found = Vec::new();
         let entries = self.aborted.get(first..).unwrap_or_default();
         for txn in entries.iter().flat_map(|(_, txns)| txns.iter()) {
-            // Take the transaction if its marker is still in the log and it starts before `upper`.
             if txn.last_offset >= log_start && txn.first_offset < upper {
                 found.push(*txn);
             }
-            // `completes` is true if the last stable offset had reached `upper` at this marker. All transactions that start before
-            // `upper` had ended by then, so no later entry is needed.
+            // All transactions that start before `upper` had ended by this marker, so no later entry is needed.
             if txn.completes(upper) {
                 break;
             }
@@ -356,12 +356,11 @@ impl<'a> Pass<'a> {
             });
         }
         let limits = GroupLimits {
-            // `roll_bytes` is `segment.bytes`, or less if a size limit requires smaller segments.
             log_bytes: u64::from(self.config.roll_bytes()),
             index_bytes: u64::from(self.config.segment_index_bytes),
         };
         let mut groups = Vec::new();
-        for run in self.runs_of_one_age(sources)? {
+        for run in self.runs_by_age_period(sources)? {
             let next = sources.get(run.end).map(|next| next.base_offset());
             let upto = next.unwrap_or(self.dirty.first_uncleanable);
             for group in group_segments(&sizes[run.clone()], limits, upto) {
@@ -373,7 +372,7 @@ impl<'a> Pass<'a> {
 
     /// Divides `sources` into the runs within which segments may be merged. Under a maximum age, and unlike in Kafka, the largest
     /// timestamps of a run are in one period. The periods are fixed, so repeated merges cannot widen a segment.
-    fn runs_of_one_age(&self, sources: &[Arc<Segment>]) -> Result<Vec<std::ops::Range<usize>>> {
+    fn runs_by_age_period(&self, sources: &[Arc<Segment>]) -> Result<Vec<std::ops::Range<usize>>> {
         let mut runs = Vec::new();
         let mut start = 0;
         if let Some(age_ms) = self.config.stated_retention_ms()
@@ -385,13 +384,11 @@ impl<'a> Pass<'a> {
                     continue;
                 }
                 let period = segment.largest_timestamp()?.0 / segment_ms_within(age_ms);
-                if run_period
-                    .replace(period)
-                    .is_some_and(|last| last != period)
-                {
+                if run_period.is_some_and(|last| last != period) {
                     runs.push(start..at);
                     start = at;
                 }
+                run_period = Some(period);
             }
         }
         runs.push(start..sources.len());
@@ -424,7 +421,6 @@ impl<'a> Pass<'a> {
         if let Some(bytes) = self.options.held_bytes_max {
             mapping.decoder.bound_memory(bytes);
         }
-        // Check the CRC of each message inside a compressed wrapper of magic 0 or 1.
         mapping.decoder.set_inner_rule(InnerRule::AsCleaner);
         for (i, segment) in dirty.iter().enumerate() {
             self.reporter.check()?;
@@ -453,7 +449,6 @@ impl<'a> Pass<'a> {
         let start = self.dirty.first_dirty;
         let upper = self.upper_bound(segment);
         let bytes = self.bytes_of(segment);
-        // `position_near` uses the offset index, so the first batches that are read may be below `start`.
         let positions = segment.position_near(start, bytes)?..bytes;
         let mut source = Source::new(segment, positions, upper, self.options);
         while let Some(scanned) = source.next()? {
@@ -538,8 +533,8 @@ impl<'a> Pass<'a> {
     /// Whether a segment may stay in place if it needs no change. `later` is the rest of its group.
     fn may_stay(&self, segment: &Segment, later: &[Arc<Segment>]) -> bool {
         // A directory that accounts for its space relies on every merge (`merges_when_compacted`).
-        let needs_no_merge =
-            later.is_empty() || (outweighs(segment, later) && !self.log.accounts_for_space());
+        let needs_no_merge = later.is_empty()
+            || (is_worth_keeping_apart(segment, later) && !self.log.accounts_for_space());
         needs_no_merge && segment.size_bytes() <= self.options.segment_bytes_max
     }
 
@@ -588,9 +583,7 @@ impl<'a> Pass<'a> {
             let locate = |e| source.name.locate(e, &scanned);
             let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
             let is_control = header.attributes.is_control();
-            // For a control batch, `can_discard` means that no data of its transaction is left, and `aborted` is the transaction index
-            // entry that an abort marker needs in the new segment. A data batch gets a `Marker` too, so that the code below handles both
-            // alike. Its `can_discard` means that its transaction was aborted.
+            // A data batch gets a `Marker` too, so that the code below handles both alike. It can be discarded if it was aborted.
             let marker = if is_control {
                 copy.transactions.on_control(&batch).map_err(locate)?
             } else {
@@ -600,17 +593,15 @@ impl<'a> Pass<'a> {
                 }
             };
             let discards_records = filter::discards_records(&header, marker.can_discard, now);
-            // The last write of the batch's producer, if the producer state still has that producer.
-            let known = if header.has_producer_id() {
-                producers
-                    .get(header.producer_id)
-                    .map(|last| match last.data {
-                        Some(offset) => LastOfProducer::Data(offset),
-                        None => LastOfProducer::MarkersOf(last.epoch),
-                    })
+            let last_of_producer = if header.has_producer_id() {
+                producers.get(header.producer_id)
             } else {
                 None
             };
+            let known = last_of_producer.map(|last| match last.data {
+                Some(offset) => LastOfProducer::Data(offset),
+                None => LastOfProducer::MarkersOf(last.epoch),
+            });
             let decision = BatchDecision {
                 rule: BatchRule {
                     discards_records,

@@ -9,16 +9,15 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::output::{Files, aborted_by};
+use super::output::{Files, SEGMENT_BYTES_MAX, aborted_by};
 use super::pass::PassOptions;
 use super::rewrite::Rewriter;
 use super::source::Source;
-use super::superseded::Superseded;
 use crate::error::Result;
 use crate::format::batch::BatchHeader;
 use crate::log::{Log, Shape};
 use crate::segment::Segment;
-use crate::types::{MAX_RELATIVE_OFFSET, Offset, to_usize};
+use crate::types::Offset;
 
 /// The offsets of a queue that are still needed, because some group has not finished their records.
 #[derive(Clone, Debug)]
@@ -62,11 +61,9 @@ impl Needed {
     /// Returns whether this set contains all offsets of `later`, a more recent set, within `range`. If not, a consumer group was created
     /// or reset meanwhile, and a rewrite that is based on this set would remove records that are needed again.
     pub(crate) fn includes(&self, later: &Self, range: &Range<Offset>) -> bool {
-        // A set has two parts: its *tail*, which is all offsets from `from` on, and its listed offsets.
-        // 1. Within `range`, the tail of `later` must not start before the tail of this set. The `max` and `min` ignore a difference that
-        //    is entirely outside `range`.
-        // 2. This set must contain each offset that `later` lists in `range`.
-        later.from.max(range.start) >= self.from.min(range.end)
+        // The `max` and `min` ignore a difference that is entirely outside `range`.
+        let includes_tail = later.from.max(range.start) >= self.from.min(range.end);
+        includes_tail
             && later
                 .listed(range)
                 .iter()
@@ -94,7 +91,7 @@ pub(crate) struct Head {
     pub(crate) offsets: Range<Offset>,
     /// The position of the batch in its segment.
     pub(crate) position: u64,
-    /// Ascending offsets, each with the estimated bytes of the batch's records before it ([`Rewriter::prefix_shares`]).
+    /// Ascending offsets, each with the estimated bytes of the batch's records before it ([`Rewriter::estimate_prefix_bytes`]).
     shares: Vec<(Offset, u64)>,
 }
 
@@ -116,15 +113,12 @@ pub(crate) struct QueueCleaner<'a> {
 
 impl<'a> QueueCleaner<'a> {
     pub(crate) fn new(log: &'a Log, needed: &'a Needed) -> Self {
-        let body_bytes_max = to_usize(u64::from(log.config().max_decompressed_message_bytes));
-        // `Rewriter` and `PassOptions` are shared with compaction by key, which uses a bitmap of superseded records and an offset map. A
-        // queue needs neither, so the bitmap is empty and the map gets 0 bytes.
-        let superseded = Superseded::new(Offset::ZERO, Offset::ZERO, 0);
+        let rewriter = Rewriter::for_predicates(log, None);
         Self {
             log,
             needed,
             options: PassOptions::new(log.now(), 0),
-            rewriter: Rewriter::new(body_bytes_max, None, superseded),
+            rewriter,
         }
     }
 
@@ -147,7 +141,6 @@ impl<'a> QueueCleaner<'a> {
             }
             let size = u64::from(header.size_bytes);
             let needed = self.needed.count(&batch_offsets);
-            // A rewrite removes no record from an empty batch, a control batch, or a batch whose offsets are all needed.
             if header.record_count == 0
                 || header.attributes.is_control()
                 || needed == batch_offsets.end - batch_offsets.start
@@ -161,7 +154,7 @@ impl<'a> QueueCleaner<'a> {
             // Only some offsets are needed, so decode the batch and estimate the bytes of its finished records.
             let batch = source.reader.bytes_of(&scanned)?;
             let is_finished = |offset| !self.needed.contains(offset);
-            freed += self.rewriter.share_of(&batch, is_finished)?;
+            freed += self.rewriter.estimate_bytes_of(&batch, is_finished)?;
         }
         Ok(freed)
     }
@@ -180,13 +173,12 @@ impl<'a> QueueCleaner<'a> {
         };
         let header = &scanned.header;
         let offsets = offsets_of(header);
-        // There is nothing to measure if the batch is empty, is a control batch, or has no offset before `offset`.
         if header.record_count == 0 || header.attributes.is_control() || offsets.start >= offset {
             return Ok(None);
         }
         let shares = self
             .rewriter
-            .prefix_shares(&source.reader.bytes_of(&scanned)?)?;
+            .estimate_prefix_bytes(&source.reader.bytes_of(&scanned)?)?;
         Ok(Some(Head {
             offsets,
             position,
@@ -209,13 +201,11 @@ impl<'a> QueueCleaner<'a> {
         let Some((first, last)) = segments.first().zip(segments.last()) else {
             return Ok(0);
         };
-        // The last argument is the size limit of the new segment. A segment file can have 2^31 - 1 bytes, which is the same number as the
-        // largest relative offset.
         let mut files = Files::begin(
             self.log,
             first.base_offset(),
             last.modified()?,
-            MAX_RELATIVE_OFFSET.into(),
+            SEGMENT_BYTES_MAX,
         )?;
         let mut written = 0;
         for segment in segments {
@@ -224,7 +214,6 @@ impl<'a> QueueCleaner<'a> {
             while let Some(scanned) = source.next()? {
                 let header = &scanned.header;
                 let is_last = Arc::ptr_eq(segment, last) && scanned.end() == segment.size_bytes();
-                // The batches that remain even if none of their records is needed; see the top of this file.
                 let must_keep =
                     is_last || header.has_producer_id() || header.attributes.is_control();
                 if !must_keep && self.needed.count(&offsets_of(header)) == 0 {
@@ -235,7 +224,6 @@ impl<'a> QueueCleaner<'a> {
                 let bytes = self
                     .rewriter
                     .without(&batch, |record| !self.needed.contains(record.offset));
-                // An abort marker takes its transaction index entry with it into the new segment.
                 written += files.add(bytes.map_err(locate)?, aborted_by(&aborted, header))?;
             }
         }

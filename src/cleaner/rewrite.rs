@@ -24,7 +24,8 @@ use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::format::builder::{BatchBuilder, BatchOptions};
 use crate::format::decoder::{InnerRule, RecordDecoder};
 use crate::format::record::{Record, RecordParts};
-use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
+use crate::log::Log;
+use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs, to_usize};
 
 /// The minimum size of a record, apart from its key, value and headers.
 const RECORD_BYTES_MIN: usize = 7;
@@ -87,7 +88,6 @@ impl Verdicts {
 struct Judged {
     /// The location of the record's fields in the batch. It is used only if the batch is uncompressed.
     parts: RecordParts,
-    /// The offset of the record, and whether it has a key and a value.
     facts: RecordFacts,
     /// The hash of the key, if the record has a key and it must be looked up in the offset map.
     hash: Option<KeyHash>,
@@ -117,7 +117,6 @@ impl Rewriter {
         if let Some(bytes) = held_bytes_max {
             decoder.bound_memory(bytes);
         }
-        // Check the CRC of each message inside a compressed wrapper of magic 0 or 1.
         decoder.set_inner_rule(InnerRule::AsCleaner);
         Self {
             decoder,
@@ -128,6 +127,16 @@ impl Rewriter {
             held_bytes_max,
             last_dropped_tombstone: None,
         }
+    }
+
+    /// Creates a rewriter that removes records only by a predicate, and so needs no bitmap.
+    pub(super) fn for_predicates(log: &Log, held_bytes_max: Option<usize>) -> Self {
+        let max_body_bytes = to_usize(u64::from(log.config().max_decompressed_message_bytes));
+        Self::new(
+            max_body_bytes,
+            held_bytes_max,
+            Superseded::new(Offset::ZERO, Offset::ZERO, 0),
+        )
     }
 
     /// Returns the bytes that replace a batch, or `None` if the batch is dropped. Counts the batch and its records in `stats`.
@@ -189,9 +198,7 @@ impl Rewriter {
         // Each iteration decodes one chunk into `judged`, and then judges its records.
         loop {
             self.judged.clear();
-            // `give_usual` is the decoder's fast path. The closure hashes no keys, so it needs the bitmap. It reads the stored bytes, so
-            // the batch must not be compressed ("inflating"). The fast path may stop early, and the `while` loop then decodes the rest of
-            // the chunk.
+            // The fast path hashes no keys and reads the stored bytes, so it needs the bitmap and an uncompressed batch. It may stop early.
             if uses_bitmap && !self.decoder.is_inflating() {
                 self.decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
                     let facts = RecordFacts {
@@ -223,16 +230,13 @@ impl Rewriter {
                     parts,
                 });
             }
-            // Prefetch the offset map's slots for these keys.
             map.warm(self.judged.iter().filter_map(|judged| judged.hash));
             debug_assert!(
                 self.judged.len() <= CHUNK_RECORDS,
                 "the chunk size bounds the memory for a batch"
             );
             for judged in &self.judged {
-                // `latest` returns the latest offset of the record's key: from the offset map if the key was hashed, otherwise from the
-                // bitmap. The bitmap says only that a later record exists, not at which offset. `Offset::MAX` stands in for it, because
-                // `fate_of` only checks whether the latest offset is above the record's own.
+                // The bitmap says only that a later record exists. `Offset::MAX` stands in for its offset, which is only compared.
                 let latest = || match judged.hash {
                     Some(hash) => map.get(hash),
                     None => self
@@ -287,7 +291,7 @@ impl Rewriter {
     }
 
     /// Estimates how many stored bytes of a batch belong to the records whose offsets match.
-    pub(super) fn share_of(
+    pub(super) fn estimate_bytes_of(
         &mut self,
         batch: &Batch<'_>,
         matches: impl Fn(Offset) -> bool,
@@ -301,12 +305,15 @@ impl Rewriter {
             matching += if matches(record.offset) { bytes } else { 0 };
             false
         })?;
-        Ok(stored_share(batch, matching, all))
+        Ok(scale_to_stored(batch, matching, all))
     }
 
     /// Estimates how the stored bytes of a batch are distributed over its offsets. A pair `(offset, bytes)` means that the records before
     /// `offset` take `bytes`. The pairs are in ascending order, and there is at most one for each KiB of uncompressed records.
-    pub(super) fn prefix_shares(&mut self, batch: &Batch<'_>) -> Result<Vec<(Offset, u64)>> {
+    pub(super) fn estimate_prefix_bytes(
+        &mut self,
+        batch: &Batch<'_>,
+    ) -> Result<Vec<(Offset, u64)>> {
         const STEP_BYTES: u128 = 1024;
         // The uncompressed size of the records so far. `steps` samples it, and is scaled to stored bytes at the end.
         let mut all = 0;
@@ -321,7 +328,7 @@ impl Rewriter {
         })?;
         let shares = steps
             .into_iter()
-            .map(|(offset, bytes)| (offset, stored_share(batch, bytes, all)));
+            .map(|(offset, bytes)| (offset, scale_to_stored(batch, bytes, all)));
         Ok(shares.collect())
     }
 
@@ -343,11 +350,10 @@ impl Rewriter {
             self.decoder.begin(batch)?;
             base = self.decoder.next(batch)?.map_or(base, |first| first.offset);
         }
-        // `span` is `None` if the delta does not fit in 32 bits. The functions below then choose the offsets themselves.
+        // `span` is `None` if the delta does not fit in 32 bits.
         let span = i32::try_from(header.last_offset - base)
             .ok()
             .map(|delta| (base, delta));
-        // All records match.
         if found == self.verdicts.len as u64 {
             return self.build_empty(header, span);
         }
@@ -401,9 +407,8 @@ impl Rewriter {
             ..
         } = self;
         if decoder.is_inflating() || judged.len() < verdicts.len {
-            // Decode the batch again, because `judged` cannot supply the records. Either the batch is compressed ("inflating"), and its
-            // records are not in the stored bytes. Or `judged` is incomplete: the batch had several chunks, or `mark_dropped` set the
-            // verdicts.
+            // Decode the batch again. Either its records are compressed, or `judged` is incomplete: the batch had several chunks, or
+            // `mark_dropped` set the verdicts.
             let mut is_kept = verdicts.iter();
             decoder.begin(batch)?;
             while let Some(record) = decoder.next(batch)? {
@@ -545,7 +550,7 @@ fn uncompressed_bytes(record: &Record<'_>) -> u128 {
 }
 
 /// Returns the fraction `part / all` of a batch's stored size, without its header. `part` and `all` are uncompressed sizes.
-fn stored_share(batch: &Batch<'_>, part: u128, all: u128) -> u64 {
+fn scale_to_stored(batch: &Batch<'_>, part: u128, all: u128) -> u64 {
     debug_assert!(part <= all, "a share must not exceed the whole batch");
     let body = batch.bytes().len().saturating_sub(HEADER_BYTES) as u128;
     (body * part / all.max(1)).try_into().unwrap_or(0)

@@ -51,7 +51,7 @@ fn is_uncompressed(file: &dyn File) -> Result<bool> {
 }
 
 fn contains(file: &dyn File, key: &[u8]) -> Result<bool> {
-    // The pieces overlap, so that each place of the key is whole in one of them.
+    // The pieces overlap, so that each occurrence of the key is whole in one of them.
     let mut piece = vec![0; PIECE_BYTES + key.len()];
     for position in (0..file.len()?).step_by(PIECE_BYTES) {
         let read = file.read_at(&mut piece, position)?;

@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
-use super::output::{Files, aborted_by};
+use super::output::{Files, SEGMENT_BYTES_MAX, aborted_by};
 use super::pass::PassOptions;
 use super::source::Source;
 use crate::error::Result;
 use crate::log::{Log, Shape};
 use crate::segment::Segment;
-use crate::types::{MAX_RELATIVE_OFFSET, Offset};
+use crate::types::Offset;
 
 /// Splits the segment with the base offset `base` into *parts*, each of which becomes a segment. A new part starts:
 /// - At the batch that holds the file position `position`. If no part may start there, it starts at the next batch where one may.
@@ -27,9 +27,8 @@ pub(crate) fn split(log: &Log, base: Offset, position: u64) -> Result<()> {
     }
     log.sync_closed_segments()?;
     let (segments, shape) = log.segments_and_shape();
-    // `from_floor` returns the segments from the one that holds `base` on.
     match segments.from_floor(base) {
-        // The segment has a successor, so it is closed. `rewriting` lets the copy use the disk space that is reserved for compaction.
+        // A segment with a successor is closed.
         [segment, next, ..] if segment.base_offset() == base => log
             .rewriting(segment.size_bytes(), || {
                 rewrite(log, segment, next.base_offset(), position, shape)
@@ -49,35 +48,29 @@ fn rewrite(
     shape: Shape,
 ) -> Result<()> {
     let aborted = segment.aborted_txns()?;
-    // The size at which the log rolls a segment.
     let part_bytes_max = u64::from(log.config().roll_bytes());
     // The offset after the last batch that was copied.
     let mut next = segment.base_offset();
     // The position in the old segment at which the current part starts.
     let mut part_start = 0;
-    // Whether the split at `position` is still to be made.
     let mut is_split_pending = true;
-    // `Files` gets the largest possible segment size, 2^31 - 1 bytes, so that only the loop below decides where the parts start.
-    let mut files = Files::begin(log, next, segment.modified()?, MAX_RELATIVE_OFFSET.into())?;
+    // With the largest segment size, only the loop below decides where the parts start.
+    let mut files = Files::begin(log, next, segment.modified()?, SEGMENT_BYTES_MAX)?;
     let mut source = Source::new(
         segment,
         0..segment.size_bytes(),
         limit,
-        // These options are shared with compaction. The 0 is the size of its offset map, which a split does not need.
         &PassOptions::new(log.now(), 0),
     );
-    // The log may have a disk space limit (`budget`), and delete its oldest records when it reaches it. It can then retain at most
-    // `retained_bytes_max` bytes. A batch that is followed by at least that many bytes will be deleted anyway. Splitting among such
-    // batches would gain nothing, so they all stay together in the first part.
+    // A log that deletes its oldest records at a size limit retains at most this many bytes. A batch that is followed by at least that
+    // many will be deleted anyway. Splitting among such batches would gain nothing, so they all stay together in the first part.
     let retained_bytes_max = match log.budget() {
         Some(budget) if log.config().deletes_when_full() => budget.limit,
         _ => u64::MAX,
     };
     while let Some(scanned) = source.next()? {
-        // Whether a new part may start at this batch: it is not the first one, and will not be deleted anyway.
         let may_split =
             scanned.position > 0 && segment.size_bytes() - scanned.end() < retained_bytes_max;
-        // Whether the split at `position` is due: this batch holds `position`, or comes after it.
         let is_requested = is_split_pending && position < scanned.end();
         let overfills_part = scanned.end() - part_start > part_bytes_max;
         if may_split && (is_requested || overfills_part) {
@@ -93,7 +86,6 @@ fn rewrite(
             .reader
             .bytes_of(&scanned)
             .map_err(|e| source.name.locate(e, &scanned))?;
-        // An abort marker takes its transaction index entry with it into the new segment.
         files.add(batch.bytes(), aborted_by(&aborted, &scanned.header))?;
         next = scanned.header.last_offset.next();
     }

@@ -1,7 +1,6 @@
 //! The statistics of a cleaning pass: bytes read and written, and what happened to each record and batch.
 //!
-//! A *pass* is one cleaning of one log. Its *mapping phase* stores the latest offset of each key in the offset map, and its *copying
-//! phase* rewrites the segments. The *fate* of a record or batch is whether it was kept, and why.
+//! The *fate* of a record or batch is whether it was kept, and why.
 //!
 //! The C API exposes the statistics in klog.h. Implements tests/spec/cleaner.md 11.1.
 

@@ -1,8 +1,8 @@
 //! A bitmap with one bit for each offset of the dirty range. A bit is set if a later record has the same key.
 //!
-//! The cleaner fills it in the *mapping phase*, while it stores each key's latest offset in the offset map. The *copying phase*, which
-//! rewrites the segments, then reads a bit instead of hashing each key a second time. For a batch that the bitmap does not cover, it
-//! looks the keys up in the offset map. An unset bit never causes a record to be dropped.
+//! The mapping phase fills it while it stores each key's latest offset in the offset map. The copying phase then reads a bit instead of
+//! hashing each key a second time. For a batch that the bitmap does not cover, it looks the keys up in the offset map. An unset bit never
+//! causes a record to be dropped.
 
 use crate::format::batch::BatchHeader;
 use crate::types::{Offset, to_usize};
@@ -46,7 +46,7 @@ impl Superseded {
             self.words.clear();
         }
         self.last_noted = offset;
-        if let Some((word, bit)) = replaced.map(|offset| self.place(offset))
+        if let Some((word, bit)) = replaced.map(|offset| self.word_and_mask(offset))
             && let Some(word) = self.words.get_mut(word)
         {
             *word |= bit;
@@ -69,19 +69,19 @@ impl Superseded {
             && !header.attributes.is_transactional()
             && header.base_offset >= self.first
             && header.last_offset < self.mapped_end
-            && self.place(header.last_offset).0 < self.words.len()
+            && self.word_and_mask(header.last_offset).0 < self.words.len()
     }
 
     /// Returns whether the record at `offset` is superseded.
     #[inline]
     pub(super) fn contains(&self, offset: Offset) -> bool {
-        let (word, bit) = self.place(offset);
+        let (word, bit) = self.word_and_mask(offset);
         self.words.get(word).is_some_and(|word| word & bit != 0)
     }
 
     /// Returns the index of the word for `offset`, and the mask of its bit.
     #[inline]
-    fn place(&self, offset: Offset) -> (usize, u64) {
+    fn word_and_mask(&self, offset: Offset) -> (usize, u64) {
         // An offset below `first` wraps around to an index beyond the end of the bitmap.
         let index = offset.0.wrapping_sub(self.first.0).cast_unsigned();
         (to_usize(index / 64), 1 << (index % 64))

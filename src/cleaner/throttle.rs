@@ -1,8 +1,8 @@
 //! Limits the rate of the cleaner's reads and writes.
 //!
 //! All cleaner threads share one schedule. A thread *books* the time that its bytes take at the configured rate, after all earlier
-//! bookings, and sleeps until its own booking ends. It holds no lock while it sleeps, so each *pass*, the cleaning of one log, can be
-//! stopped independently. A stopped pass does not give its booking back, so that time delays the next pass.
+//! bookings, and sleeps until its own booking ends. It holds no lock while it sleeps, so each pass can be stopped independently. A stopped
+//! pass does not return its booking, so that time delays the next pass.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,8 +51,7 @@ impl Throttle {
 
     /// Counts bytes that were read or written, and waits until the rate allows them.
     pub fn passed(&self, bytes: u64) {
-        // `pause` needs to know how long the pass has been running. No pass is given here, so the time since the throttle was created
-        // is used. The closure never fails, so neither does the call.
+        // There is no pass, so the age of the throttle is used. The closure never fails, so neither does the call.
         let _ = self.pause(bytes, self.origin.elapsed(), &|| Ok(true));
     }
 

@@ -19,7 +19,7 @@ const LARGE_BYTES: u64 = 1 << 20;
 
 /// Whether a segment is worth keeping apart from the `later` segments of its group. It is merged once these are as large as it is. Each
 /// copy then at least doubles its size, so a record is copied only a few times however often the log is cleaned.
-pub(super) fn outweighs(segment: &Segment, later: &[Arc<Segment>]) -> bool {
+pub(super) fn is_worth_keeping_apart(segment: &Segment, later: &[Arc<Segment>]) -> bool {
     let later_bytes: u64 = later.iter().map(|segment| segment.size_bytes()).sum();
     segment.size_bytes() >= LARGE_BYTES && segment.size_bytes() > later_bytes
 }

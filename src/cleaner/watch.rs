@@ -1,4 +1,4 @@
-//! The progress of a running *pass*, the cleaning of one log, and the means to abort it.
+//! The progress of a running pass, and the means to abort it.
 //!
 //! Other threads use a [`Watch`] to read the progress and to request a stop. The pass uses `Reporter` to publish its progress, obey the
 //! throttle and check for such a request. Implements tests/spec/cleaner.md 3.7, 3.12.
