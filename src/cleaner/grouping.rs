@@ -38,19 +38,16 @@ pub fn group_segments(
     first_uncleanable: Offset,
 ) -> Vec<Range<usize>> {
     let mut groups: Vec<Range<usize>> = Vec::new();
-    // The base offset and the total sizes of the last group. The first segment replaces these initial values.
-    let mut sum = SegmentSize {
-        base: Offset::ZERO,
-        log_bytes: 0,
-        offset_index_bytes: 0,
-        time_index_bytes: 0,
+    // The base offset and the total sizes of the last group.
+    let Some(mut sum) = segments.first().copied() else {
+        return groups;
     };
     for (i, segment) in segments.iter().enumerate() {
         let next_base = segments
             .get(i + 1)
             .map_or(first_uncleanable, |next| next.base);
         match groups.last_mut() {
-            Some(group) if fits_in_group(&sum, segment, next_base, limits) => {
+            Some(group) if fits(&sum, segment, next_base, limits) => {
                 group.end = i + 1;
                 sum.log_bytes += segment.log_bytes;
                 sum.offset_index_bytes += segment.offset_index_bytes;
@@ -72,12 +69,7 @@ pub fn group_segments(
 
 /// Returns whether a segment may join the group whose totals are `sum`. `next_base` is the base offset of the following segment. An empty
 /// segment may join regardless of its offsets (KAFKA-12889).
-fn fits_in_group(
-    sum: &SegmentSize,
-    segment: &SegmentSize,
-    next_base: Offset,
-    limits: GroupLimits,
-) -> bool {
+fn fits(sum: &SegmentSize, segment: &SegmentSize, next_base: Offset, limits: GroupLimits) -> bool {
     let relative_offset_max = next_base.0.wrapping_sub(1).wrapping_sub(sum.base.0);
     sum.log_bytes + segment.log_bytes <= limits.log_bytes
         && sum.offset_index_bytes + segment.offset_index_bytes <= limits.index_bytes

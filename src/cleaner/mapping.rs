@@ -29,70 +29,65 @@ pub(super) enum MapSpace {
     Full,
 }
 
-/// Adds the keys of a batch to the offset map. Skips control batches, aborted batches and records below `start`.
-pub(super) fn map_batch(
-    batch: &Batch<'_>,
-    start: Offset,
-    map: &mut OffsetMap,
-    mapping: &mut Mapping,
-    stats: &mut Stats,
-) -> Result<MapSpace> {
-    let Mapping {
-        transactions,
-        decoder,
-        keys,
-        superseded,
-        has_txns,
-    } = mapping;
-    let header = batch.header();
-    *has_txns |= header.attributes.is_transactional();
-    if header.attributes.is_control() {
-        transactions.on_control(batch)?;
-        stats.mapped_records += 1;
-        return Ok(MapSpace::Available);
-    }
-    let is_aborted = transactions.on_data(header);
-    if is_aborted {
-        stats.mapped_records += u64::try_from(header.record_count).unwrap_or(0);
-        return Ok(MapSpace::Available);
-    }
-    decoder.begin(batch)?;
-    // Each iteration decodes a chunk of records into `keys`, and then maps them. The cache misses of a chunk can thus overlap.
-    loop {
-        keys.clear();
-        // The fast path takes the keys from the stored bytes, so the batch must not be compressed. It may stop early.
-        if !decoder.is_inflating() {
-            decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
-                let hash = match parts.key.of(batch.bytes()) {
-                    Some(key) if parts.offset >= start => Some(map.hash(key)),
-                    _ => None,
-                };
-                keys.push((parts.offset, hash));
-            });
-        }
-        while keys.len() < CHUNK_RECORDS
-            && let Some(record) = decoder.next(batch)?
-        {
-            let hash = match record.key {
-                Some(key) if record.offset >= start => Some(map.hash(key)),
-                _ => None,
-            };
-            keys.push((record.offset, hash));
-        }
-        if keys.is_empty() {
+impl Mapping {
+    /// Adds the keys of a batch to the offset map. Skips control batches, aborted batches and records below `start`.
+    pub(super) fn add_batch(
+        &mut self,
+        batch: &Batch<'_>,
+        start: Offset,
+        map: &mut OffsetMap,
+        stats: &mut Stats,
+    ) -> Result<MapSpace> {
+        let header = batch.header();
+        self.has_txns |= header.attributes.is_transactional();
+        if header.attributes.is_control() {
+            self.transactions.on_control(batch)?;
+            stats.mapped_records += 1;
             return Ok(MapSpace::Available);
         }
-        map.warm(keys.iter().filter_map(|(_, hash)| *hash));
-        for &(offset, hash) in keys.iter() {
-            if let Some(hash) = hash {
-                if map.is_full() {
-                    return Ok(MapSpace::Full);
-                }
-                // This record supersedes the one to which its key was mapped before.
-                let previous = map.replace(hash, offset)?;
-                superseded.note(offset, previous);
+        let is_aborted = self.transactions.on_data(header);
+        if is_aborted {
+            stats.mapped_records += u64::try_from(header.record_count).unwrap_or(0);
+            return Ok(MapSpace::Available);
+        }
+        self.decoder.begin(batch)?;
+        // Each iteration decodes a chunk of records into `keys`, and then maps them. The cache misses of a chunk can thus overlap.
+        loop {
+            self.keys.clear();
+            // The fast path takes the keys from the stored bytes, so the batch must not be compressed. It may stop early.
+            if !self.decoder.is_inflating() {
+                self.decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
+                    let hash = match parts.key.of(batch.bytes()) {
+                        Some(key) if parts.offset >= start => Some(map.hash(key)),
+                        _ => None,
+                    };
+                    self.keys.push((parts.offset, hash));
+                });
             }
-            stats.mapped_records += 1;
+            while self.keys.len() < CHUNK_RECORDS
+                && let Some(record) = self.decoder.next(batch)?
+            {
+                let hash = match record.key {
+                    Some(key) if record.offset >= start => Some(map.hash(key)),
+                    _ => None,
+                };
+                self.keys.push((record.offset, hash));
+            }
+            if self.keys.is_empty() {
+                return Ok(MapSpace::Available);
+            }
+            map.warm(self.keys.iter().filter_map(|(_, hash)| *hash));
+            for &(offset, hash) in &self.keys {
+                if let Some(hash) = hash {
+                    if map.is_full() {
+                        return Ok(MapSpace::Full);
+                    }
+                    // This record supersedes the one to which its key was mapped before.
+                    let previous = map.replace(hash, offset)?;
+                    self.superseded.note(offset, previous);
+                }
+                stats.mapped_records += 1;
+            }
         }
     }
 }

@@ -23,10 +23,10 @@ use super::choose::Cleanable;
 use super::examine::Examined;
 use super::filter::{self, BatchRule, LastOfProducer, LegacyTombstones};
 use super::grouping::{GroupLimits, SegmentSize, group_segments};
-use super::mapping::{MapSpace, Mapping, map_batch};
+use super::mapping::{MapSpace, Mapping};
 use super::offset_map::OffsetMap;
 use super::output::{Files, Output, SEGMENT_BYTES_MAX};
-use super::rewrite::{BatchDecision, Rewriter};
+use super::rewrite::{BatchDecision, Rewriter, cleaner_decoder};
 use super::source::Source;
 use super::stats::{Cleaned, Stats};
 use super::superseded::Superseded;
@@ -36,12 +36,11 @@ use super::unchanged::{Unchanged, is_worth_keeping_apart};
 use super::watch::{CancelCheck, Phase, Reporter, Watch};
 use crate::config::{LogConfig, segment_ms_within};
 use crate::error::Result;
-use crate::format::decoder::{InnerRule, RecordDecoder};
 use crate::format::txn_index::AbortedTxn;
 use crate::format::{offset_index, time_index};
 use crate::log::{LastOfProducers, Log, LogEnd, SegmentList, Shape, with_limits};
 use crate::segment::Segment;
-use crate::types::{Offset, TimestampMs, to_usize};
+use crate::types::{Offset, TimestampMs};
 
 /// Whether a pass changes the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,11 +164,7 @@ pub(crate) fn clean_and_release(
         options,
         map: OffsetMap::new(options.map_bytes, options.load_factor)?,
         stats: Stats::default(),
-        reporter: Reporter::new(
-            surroundings.watch,
-            surroundings.throttle,
-            surroundings.cancel,
-        ),
+        reporter: Reporter::new(surroundings),
         config,
         before_removal,
     };
@@ -257,11 +252,7 @@ impl<'a> Pass<'a> {
         self.reporter.watch.enter(Phase::Copying, bytes);
         let mut copy = Copying {
             transactions: CleanedTransactions::bounded(self.options.held_bytes_max),
-            rewriter: Rewriter::new(
-                to_usize(u64::from(self.config.max_decompressed_message_bytes)),
-                self.options.held_bytes_max,
-                superseded,
-            ),
+            rewriter: Rewriter::new(&self.config, self.options.held_bytes_max, superseded),
             legacy_horizon,
         };
         let mut groups = Vec::new();
@@ -299,17 +290,12 @@ impl<'a> Pass<'a> {
     /// A transaction is listed under the segment of its marker, which follows its data. So the search starts at the segment that holds
     /// `from`, and may have to continue beyond `upper`.
     fn collect_aborted(&self, from: Offset, upper: Offset) -> Vec<AbortedTxn> {
-        let floor = self
-            .bases
-            .partition_point(|base| *base <= from)
-            .checked_sub(1);
-        let Some(floor) = floor else {
+        let above = self.bases.partition_point(|base| *base <= from);
+        let Some(&floor) = self.bases[..above].last() else {
             return Vec::new();
         };
         let log_start = self.log.start_offset();
-        let first = self
-            .aborted
-            .partition_point(|(base, _)| *base < self.bases[floor]);
+        let first = self.aborted.partition_point(|(base, _)| *base < floor);
         let mut found = Vec::new();
         let entries = self.aborted.get(first..).unwrap_or_default();
         for txn in entries.iter().flat_map(|(_, txns)| txns.iter()) {
@@ -398,38 +384,25 @@ impl<'a> Pass<'a> {
     /// The mapping phase: maps each key of the dirty part to its latest offset, until the map is full (tests/spec/cleaner.md 5).
     /// Returns a bitmap of the superseded offsets, which saves the copying phase from hashing most keys again.
     fn map_dirty(&mut self) -> Result<Superseded> {
-        let Cleanable {
-            first_dirty,
-            first_uncleanable,
-            ..
-        } = self.dirty;
+        let first_dirty = self.dirty.first_dirty;
+        let first_uncleanable = self.dirty.first_uncleanable;
         let dirty = segments_between(&self.segments, first_dirty, first_uncleanable).to_vec();
         let bytes = dirty.iter().map(|segment| self.bytes_of(segment)).sum();
         self.reporter.watch.enter(Phase::Mapping, bytes);
         let mut mapping = Mapping {
             transactions: CleanedTransactions::bounded(self.options.held_bytes_max),
-            decoder: RecordDecoder::new(),
+            decoder: cleaner_decoder(&self.config, self.options.held_bytes_max),
             keys: Vec::new(),
             superseded: Superseded::new(first_dirty, first_uncleanable, self.options.map_bytes),
             has_txns: false,
         };
         let aborted = self.collect_aborted(first_dirty, first_uncleanable);
         mapping.transactions.add(&aborted);
-        mapping.decoder.set_max_body_bytes(to_usize(u64::from(
-            self.config.max_decompressed_message_bytes,
-        )));
-        if let Some(bytes) = self.options.held_bytes_max {
-            mapping.decoder.bound_memory(bytes);
-        }
-        mapping.decoder.set_inner_rule(InnerRule::AsCleaner);
-        for (i, segment) in dirty.iter().enumerate() {
+        for (segment, next) in with_limits(&dirty, first_uncleanable) {
             self.reporter.check()?;
             if self.map_segment(segment, &mut mapping)? == MapSpace::Full {
                 break;
             }
-            let next = dirty
-                .get(i + 1)
-                .map_or(first_uncleanable, |next| next.base_offset());
             // The whole segment is mapped. Extend the mapped range to the offset before `next`, so that it also covers an offset gap at
             // the end of the segment (KAFKA-8764).
             self.map.set_latest_offset(next + -1);
@@ -456,7 +429,8 @@ impl<'a> Pass<'a> {
             let locate = |e| source.name.locate(e, &scanned);
             let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
             self.stats.mapped_bytes += u64::from(header.size_bytes);
-            let mapped = map_batch(&batch, start, &mut self.map, mapping, &mut self.stats)
+            let mapped = mapping
+                .add_batch(&batch, start, &mut self.map, &mut self.stats)
                 .map_err(locate)?;
             if mapped == MapSpace::Full {
                 return Ok(MapSpace::Full);

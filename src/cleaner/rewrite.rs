@@ -19,6 +19,7 @@ use super::offset_map::{KeyHash, OffsetMap};
 use super::pass::CHUNK_RECORDS;
 use super::stats::{BatchFate, Stats};
 use super::superseded::Superseded;
+use crate::config::LogConfig;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::format::builder::{BatchBuilder, BatchOptions};
@@ -106,20 +107,14 @@ pub(super) struct BatchDecision {
 }
 
 impl Rewriter {
-    /// Creates a rewriter. `max_body_bytes` is the log's limit on decompressed data, and `held_bytes_max` the memory limit for one batch.
+    /// Creates a rewriter. `held_bytes_max` is the memory limit for one batch.
     pub(super) fn new(
-        max_body_bytes: usize,
+        config: &LogConfig,
         held_bytes_max: Option<usize>,
         superseded: Superseded,
     ) -> Self {
-        let mut decoder = RecordDecoder::new();
-        decoder.set_max_body_bytes(max_body_bytes);
-        if let Some(bytes) = held_bytes_max {
-            decoder.bound_memory(bytes);
-        }
-        decoder.set_inner_rule(InnerRule::AsCleaner);
         Self {
-            decoder,
+            decoder: cleaner_decoder(config, held_bytes_max),
             builder: BatchBuilder::new(),
             judged: Vec::new(),
             verdicts: Verdicts::default(),
@@ -131,12 +126,8 @@ impl Rewriter {
 
     /// Creates a rewriter that removes records only by a predicate, and so needs no bitmap.
     pub(super) fn for_predicates(log: &Log, held_bytes_max: Option<usize>) -> Self {
-        let max_body_bytes = to_usize(u64::from(log.config().max_decompressed_message_bytes));
-        Self::new(
-            max_body_bytes,
-            held_bytes_max,
-            Superseded::new(Offset::ZERO, Offset::ZERO, 0),
-        )
+        let empty = Superseded::new(Offset::ZERO, Offset::ZERO, 0);
+        Self::new(&log.config(), held_bytes_max, empty)
     }
 
     /// Returns the bytes that replace a batch, or `None` if the batch is dropped. Counts the batch and its records in `stats`.
@@ -358,11 +349,8 @@ impl Rewriter {
             return self.build_empty(header, span);
         }
         // The new batch keeps the delete horizon of the old one. A negative horizon counts as no horizon.
-        self.rewrite(
-            batch,
-            header.delete_horizon().filter(|horizon| horizon.0 >= 0),
-            span,
-        )
+        let horizon = header.delete_horizon().filter(|horizon| horizon.0 >= 0);
+        self.rewrite(batch, horizon, span)
     }
 
     /// Builds a batch with the same header fields and no records. `span` overrides its offsets.
@@ -398,25 +386,17 @@ impl Rewriter {
             span = Some((header.base_offset, header.last_offset_delta()));
         }
         let mut base = span.map(|(base, _)| base);
-        let Self {
-            decoder,
-            builder,
-            judged,
-            verdicts,
-            held_bytes_max,
-            ..
-        } = self;
-        if decoder.is_inflating() || judged.len() < verdicts.len {
+        if self.decoder.is_inflating() || self.judged.len() < self.verdicts.len {
             // Decode the batch again. Either its records are compressed, or `judged` is incomplete: the batch had several chunks, or
             // `mark_dropped` set the verdicts.
-            let mut is_kept = verdicts.iter();
-            decoder.begin(batch)?;
-            while let Some(record) = decoder.next(batch)? {
+            let mut is_kept = self.verdicts.iter();
+            self.decoder.begin(batch)?;
+            while let Some(record) = self.decoder.next(batch)? {
                 if is_kept.next() == Some(true) {
-                    push(builder, &mut base, &record)?;
+                    push(&mut self.builder, &mut base, &record)?;
                 }
-                if let Some(max) = *held_bytes_max
-                    && builder.uncompressed_bytes() > max
+                if let Some(max) = self.held_bytes_max
+                    && self.builder.uncompressed_bytes() > max
                 {
                     let what =
                         format!("the retained records of a batch exceed the limit of {max} bytes");
@@ -425,13 +405,15 @@ impl Rewriter {
             }
         } else {
             debug_assert_eq!(
-                judged.len(),
-                verdicts.len,
+                self.judged.len(),
+                self.verdicts.len,
                 "all records of the batch must be in memory"
             );
-            for (judged, _) in judged.iter().zip(verdicts.iter()).filter(|(_, keep)| *keep) {
-                let record = judged.parts.of(batch.bytes(), decoder.facts());
-                push(builder, &mut base, &record)?;
+            for (judged, is_kept) in self.judged.iter().zip(self.verdicts.iter()) {
+                if is_kept {
+                    let record = judged.parts.of(batch.bytes(), self.decoder.facts());
+                    push(&mut self.builder, &mut base, &record)?;
+                }
             }
         }
         let base = base.unwrap_or(header.base_offset);
@@ -443,6 +425,17 @@ impl Rewriter {
         };
         self.builder.finish(&options).map(|bytes| &*bytes)
     }
+}
+
+/// Creates a decoder with the log's limit on decompression. It checks the CRC of each message in a compressed wrapper of magic 0 or 1.
+pub(super) fn cleaner_decoder(config: &LogConfig, held_bytes_max: Option<usize>) -> RecordDecoder {
+    let mut decoder = RecordDecoder::new();
+    decoder.set_max_body_bytes(to_usize(u64::from(config.max_decompressed_message_bytes)));
+    if let Some(bytes) = held_bytes_max {
+        decoder.bound_memory(bytes);
+    }
+    decoder.set_inner_rule(InnerRule::AsCleaner);
+    decoder
 }
 
 /// Returns the bytes of `batch` without its records below `start`, which are deleted. As in compaction, it keeps its range of offsets.

@@ -56,12 +56,8 @@ fn rewrite(
     let mut is_split_pending = true;
     // With the largest segment size, only the loop below decides where the parts start.
     let mut files = Files::begin(log, next, segment.modified()?, SEGMENT_BYTES_MAX)?;
-    let mut source = Source::new(
-        segment,
-        0..segment.size_bytes(),
-        limit,
-        &PassOptions::new(log.now(), 0),
-    );
+    let options = PassOptions::new(log.now(), 0);
+    let mut source = Source::new(segment, 0..segment.size_bytes(), limit, &options);
     // A log that deletes its oldest records at a size limit retains at most this many bytes. A batch that is followed by at least that
     // many will be deleted anyway. Splitting among such batches would gain nothing, so they all stay together in the first part.
     let retained_bytes_max = match log.budget() {
@@ -82,10 +78,8 @@ fn rewrite(
             files.start_segment(next)?;
             part_start = scanned.position;
         }
-        let batch = source
-            .reader
-            .bytes_of(&scanned)
-            .map_err(|e| source.name.locate(e, &scanned))?;
+        let locate = |e| source.name.locate(e, &scanned);
+        let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
         files.add(batch.bytes(), aborted_by(&aborted, &scanned.header))?;
         next = scanned.header.last_offset.next();
     }

@@ -149,19 +149,15 @@ impl AddAssign for Stats {
         self.map_slots = self.map_slots.max(other.map_slots);
         self.map_keys = self.map_keys.max(other.map_keys);
         self.throttled_ms += other.throttled_ms;
-        for (own, more) in self.records.iter_mut().zip(other.records) {
-            *own += more;
-        }
-        for (own, more) in self
-            .bytes_by_record_size
-            .iter_mut()
-            .zip(other.bytes_by_record_size)
-        {
-            *own += more;
-        }
-        for (own, more) in self.batches.iter_mut().zip(other.batches) {
-            *own += more;
-        }
+        add_each(&mut self.records, &other.records);
+        add_each(&mut self.batches, &other.batches);
+        add_each(&mut self.bytes_by_record_size, &other.bytes_by_record_size);
+    }
+}
+
+fn add_each(counters: &mut [u64], others: &[u64]) {
+    for (counter, other) in counters.iter_mut().zip(others) {
+        *counter += other;
     }
 }
 

@@ -123,10 +123,9 @@ impl CleanedTransactions {
 
     /// Starts the aborted transactions whose first offset is at or below `offset`.
     fn begin_up_to(&mut self, offset: Offset) {
-        while let Some(Reverse((first, index))) = self.pending.peek().copied() {
-            if first > offset {
-                break;
-            }
+        while let Some(Reverse((first, index))) = self.pending.peek().copied()
+            && first <= offset
+        {
             self.pending.pop();
             debug_assert!(
                 index < self.entries.len(),

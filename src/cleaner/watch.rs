@@ -6,6 +6,7 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
+use super::pass::Surroundings;
 use super::throttle::Throttle;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Stopwatch;
@@ -50,7 +51,7 @@ pub struct Watch {
     is_aborted: AtomicBool,
     /// Whether the throttle was lifted; see [`Self::hurry`].
     is_hurried: AtomicBool,
-    /// The number that [`Self::set_phase`] assigns to the phase. The remaining fields are those of [`Progress`].
+    /// The discriminant of the [`Phase`]. The remaining fields are those of [`Progress`].
     phase: AtomicU8,
     bytes_done: AtomicU64,
     bytes_total: AtomicU64,
@@ -125,13 +126,7 @@ impl Watch {
 
     /// Changes the phase without resetting the byte counts.
     pub(super) fn set_phase(&self, phase: Phase) {
-        let number = match phase {
-            Phase::Idle => 0,
-            Phase::Mapping => 1,
-            Phase::Copying => 2,
-            Phase::Swapping => 3,
-        };
-        self.phase.store(number, Ordering::SeqCst);
+        self.phase.store(phase as u8, Ordering::SeqCst);
     }
 }
 
@@ -152,15 +147,11 @@ pub(super) struct Reporter<'a> {
 const STEP_BYTES: u64 = 256 * 1024;
 
 impl<'a> Reporter<'a> {
-    pub(super) fn new(
-        watch: &'a Watch,
-        throttle: Option<&'a Throttle>,
-        cancel: Option<CancelCheck<'a>>,
-    ) -> Self {
+    pub(super) fn new(surroundings: Surroundings<'a>) -> Self {
         Self {
-            watch,
-            throttle,
-            cancel,
+            watch: surroundings.watch,
+            throttle: surroundings.throttle,
+            cancel: surroundings.cancel,
             pending_bytes: 0,
             age: Stopwatch::start(),
             waited: Duration::ZERO,
