@@ -190,11 +190,8 @@ pub fn lost_segments(
         // The owner may have deleted a segment after the manifest was read. It unlists the segment first, so a second pass does not
         // report the same one as lost.
         let again = read_reconciled(fs, dir, evidence)?.lost;
-        lost.retain(|lost| {
-            again
-                .iter()
-                .any(|other| other.offsets.start == lost.offsets.start)
-        });
+        let starts: Vec<_> = again.iter().map(|lost| lost.offsets.start).collect();
+        lost.retain(|lost| starts.contains(&lost.offsets.start));
     }
     Ok(lost)
 }

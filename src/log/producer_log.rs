@@ -380,18 +380,12 @@ impl ProducerLog {
     /// base offset, as the snapshot of a clean shutdown is (tests/spec/state.md 6.4).
     pub(super) fn remove_known_strays(&mut self, segment_bases: &[Offset]) -> Result<()> {
         debug_assert!(segment_bases.is_sorted());
-        let strays: Vec<Offset> = self
-            .snapshots
-            .iter()
-            .filter(|o| segment_bases.binary_search(o).is_err())
-            .copied()
-            .collect();
-        let newest_base = segment_bases.iter().max();
-        let kept = strays
-            .last()
-            .filter(|&&last| newest_base.is_none_or(|&base| last >= base))
-            .copied();
-        for stray in strays.into_iter().filter(|&stray| Some(stray) != kept) {
+        let is_stray = |offset: &Offset| segment_bases.binary_search(offset).is_err();
+        let mut strays: Vec<_> = self.snapshots.iter().copied().filter(is_stray).collect();
+        if strays.last() >= segment_bases.iter().max() {
+            strays.pop();
+        }
+        for stray in strays {
             self.remove(stray)?;
         }
         Ok(())

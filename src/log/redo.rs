@@ -128,9 +128,7 @@ impl Redo {
         // First pass: read the state of each log, and look for signs of another owner.
         for part in content.run(content.first).flatten() {
             let found = LogState::cached(&mut logs, fs, dir, part)?;
-            had_other_owner |= found
-                .as_ref()
-                .is_some_and(|log| log.was_loaded_without(part));
+            had_other_owner |= matches!(found, Some(log) if log.was_loaded_without(part));
         }
         // For the report: for each log that the replay adds to, its first missing part and the number of missing records.
         let mut completed = BTreeMap::<&str, (&Part<'_>, i64)>::new();

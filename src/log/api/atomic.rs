@@ -241,7 +241,7 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
         .flatten()
         .map(|item| Arc::clone(&item.log))
         .collect();
-    logs.sort_by(|a, b| lock_order_key(a).cmp(&lock_order_key(b)));
+    logs.sort_by(|a, b| lock_key(a).cmp(&lock_key(b)));
     logs.dedup_by_key(|log| Arc::as_ptr(log));
     debug_assert!(
         logs.iter()
@@ -342,7 +342,7 @@ fn retract(writes: &[Vec<&mut WriteItem>]) {
 }
 
 /// The order in which logs are locked. It includes the address, because a deleted log and its successor have the same partition.
-fn lock_order_key(log: &Log) -> impl Ord {
+fn lock_key(log: &Log) -> impl Ord {
     (log.partition(), std::ptr::from_ref(log))
 }
 
@@ -361,8 +361,7 @@ fn lock_and_assign<'l>(
         last: (0, 0),
     };
     let mut shares: Vec<_> = logs.iter().zip(writers).map(new).collect();
-    let index =
-        |log: &Log| logs.partition_point(|other| lock_order_key(other) < lock_order_key(log));
+    let index = |log: &Log| logs.partition_point(|other| lock_key(other) < lock_key(log));
     // The conditions of a write see the batches of the earlier writes, but none of its own. So all are checked before its first batch
     // gets offsets.
     for (write, items) in writes.iter_mut().enumerate() {

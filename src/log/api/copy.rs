@@ -37,10 +37,8 @@ impl Log {
                 "the log {} has an open transaction of the producer {id} since offset {first}; end it first",
                 self.partition()
             );
-            return Err(self
-                .local
-                .error(ErrorKind::InvalidTxnState, text)
-                .at_offset(first));
+            let error = self.local.error(ErrorKind::InvalidTxnState, text);
+            return Err(error.at_offset(first));
         }
         self.close()?;
         let epochs = self.writer.lock().epochs().clone();

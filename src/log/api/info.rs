@@ -221,10 +221,8 @@ impl Log {
              an isolation",
             self.partition()
         );
-        Err(self
-            .local
-            .error(ErrorKind::WouldBlock, text)
-            .at_offset(offset))
+        let error = self.local.error(ErrorKind::WouldBlock, text);
+        Err(error.at_offset(offset))
     }
 
     /// Makes the high watermark manual: from now on the caller sets it, as a broker must. It resumes at its last checkpointed value,

@@ -133,10 +133,8 @@ impl Log {
 
     /// Whether `consumers` stores the positions of this log.
     pub(crate) fn has_consumers(&self, consumers: &dyn Consumers) -> bool {
-        self.link
-            .consumers
-            .get()
-            .is_some_and(|own| std::ptr::addr_eq(Arc::as_ptr(own), consumers))
+        let own = self.link.consumers.get();
+        own.is_some_and(|own| std::ptr::addr_eq(Arc::as_ptr(own), consumers))
     }
 
     /// The identity by which a committed offset recognizes this log's records, or `None` if its directory is offline or gone.

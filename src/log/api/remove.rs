@@ -101,10 +101,8 @@ impl Log {
              truncate at {first}, or append each record that may be truncated as its own batch",
             self.partition()
         );
-        Err(self
-            .local
-            .error(ErrorKind::OffsetOutOfRange, text)
-            .at_offset(first))
+        let error = self.local.error(ErrorKind::OffsetOutOfRange, text);
+        Err(error.at_offset(first))
     }
 
     /// Returns an offset that the batches still reach after a truncation to `target`: their end, if that is cheap to find.

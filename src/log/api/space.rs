@@ -277,11 +277,8 @@ impl Log {
             let position = first.position_of(start, first.size_bytes());
             position.ok().flatten().unwrap_or(first.size_bytes())
         });
-        let bytes = segments
-            .iter()
-            .map(|segment| segment.size_bytes())
-            .sum::<u64>()
-            .saturating_sub(deleted);
+        let sizes = segments.iter().map(|segment| segment.size_bytes());
+        let bytes = sizes.clone().sum::<u64>().saturating_sub(deleted);
         // The headroom for rewrites must fit the copy's largest segment. The copy divides an oversized segment between its batches, so only
         // a segment with a single batch keeps its size. The first segment is not copied whole if `deleted > 0`, so it is skipped.
         let unsplittable = segments
@@ -303,13 +300,10 @@ impl Log {
                 1 + 2 * bytes / roll_bytes
             }
         };
-        let one_by_one = segments
-            .iter()
-            .map(|segment| segments_for(segment.size_bytes()));
         Request {
             bytes,
             // The estimate for all bytes together and the sum of the estimates per segment are both upper bounds, so the lower is used.
-            rolls: segments_for(bytes).min(one_by_one.sum()),
+            rolls: segments_for(bytes).min(sizes.map(segments_for).sum()),
             // This supplies the rank, and the size that a rewrite may have to copy.
             ..request_for(largest, 1, &config, Rank::Plain)
         }

@@ -193,14 +193,13 @@ impl Cursor {
     #[must_use]
     pub fn position(&self) -> Offset {
         // The position passes a corrupt range only once the caller has seen its error.
-        let next = self
-            .deferred_error
-            .as_ref()
-            .map_or(self.next, |(_, at)| *at);
+        let next = match &self.deferred_error {
+            Some((_, at)) => *at,
+            None => self.next,
+        };
         // If the caller has given records back, the first of them comes next.
-        self.decoded
-            .get(self.returned)
-            .map_or(next, |record| record.parts.offset)
+        let given_back = self.decoded.get(self.returned);
+        given_back.map_or(next, |record| record.parts.offset)
     }
 
     /// How many offsets [`crate::Manager::resume`] skipped because retention had deleted the group's position. A group in
@@ -374,10 +373,8 @@ impl Cursor {
                 }
                 // Return the valid records now and the error in the next call. Until then the position is after the last record.
                 // The offset of a record in a corrupt batch may be wrong, so the position is kept between `skip_below` and `next`.
-                let at = self
-                    .decoded
-                    .last()
-                    .map_or(self.next, |last| last.parts.offset.saturating_next());
+                let last = self.decoded.last();
+                let at = last.map_or(self.next, |last| last.parts.offset.saturating_next());
                 self.deferred_error = Some((error, at.max(self.skip_below).min(self.next)));
                 break;
             }
@@ -604,11 +601,7 @@ impl Cursor {
             else {
                 // The batch has ended. If it has yielded no record, drop its entry in `batch_infos`. Millions of such batches may precede
                 // the next wanted record, and their entries would fill the memory.
-                let has_records = self
-                    .decoded
-                    .last()
-                    .is_some_and(|last| last.batch_index == batch_index);
-                if !has_records {
+                if self.decoded.last().map(|last| last.batch_index) != Some(batch_index) {
                     self.batch_infos.pop();
                 }
                 return Ok(());
@@ -644,13 +637,13 @@ impl Cursor {
         if header.magic > 2 || batch.compute_crc() != header.crc {
             // Check the batch in the file too, because that error says where to resume. If the batch is valid there now, the cursor
             // resumes at its current position, so the next call reads the batch again.
-            let in_file = self.log.check_batch_at(self.next).err();
-            let error = in_file.unwrap_or_else(|| {
-                self.add_location(
-                    Error::corrupt("the batch was corrupt when it was read"),
-                    start,
-                )
-            });
+            let error = match self.log.check_batch_at(self.next) {
+                Err(in_file) => in_file,
+                Ok(()) => {
+                    let error = Error::corrupt("the batch was corrupt when it was read");
+                    self.add_location(error, start)
+                }
+            };
             return Err(self.resume_after(error));
         }
         self.next = self.next.max(next_offset);

@@ -54,12 +54,9 @@ impl Cursor {
             let removed = published.first_removed_below(position, self.truncations);
             let first_base = published.segments().first().map(|s| s.base_offset());
             let log_start = published.start_offset();
+            let first_readable = first_base.map_or(log_start, |base| base.max(log_start));
             if published.is_unchanged_since(truncations) {
-                break (
-                    truncations,
-                    removed,
-                    first_base.map_or(log_start, |base| base.max(log_start)),
-                );
+                break (truncations, removed, first_readable);
             }
             std::hint::spin_loop();
         };

@@ -125,10 +125,8 @@ impl Reader {
                 "the log {} no longer has the segment that held offset {from}",
                 self.local.partition()
             );
-            return Err(self
-                .local
-                .error(ErrorKind::OffsetOutOfRange, text)
-                .at_offset(from));
+            let error = self.local.error(ErrorKind::OffsetOutOfRange, text);
+            return Err(error.at_offset(from));
         }
         let corrections = self.index_corrections(&segments, from..upto)?;
         let mut txns = overlapping(&segments, from..upto, &corrections.disproved)?;

@@ -153,10 +153,8 @@ impl Reader {
                 end.offset,
                 self.local.partition()
             );
-            return Err(self
-                .local
-                .error(ErrorKind::OffsetOutOfRange, text)
-                .at_offset(start));
+            let error = self.local.error(ErrorKind::OffsetOutOfRange, text);
+            return Err(error.at_offset(start));
         }
         let upper = options.isolation.limit(end, watermarks);
         let empty = ReadResult {

@@ -217,18 +217,14 @@ impl Refresher {
         // The owner may have truncated the log, appended to it, and then restored a backup. The restored history shows no truncation, but
         // the files that are open here have the new records. A restore creates new files, so check whether the active segment's name now
         // belongs to another file.
-        if seen
-            .listing
-            .log(active_base)
-            .is_some_and(|known| known != active_file)
-        {
+        let known_file = seen.listing.log(active_base);
+        if known_file.is_some_and(|known| known != active_file) {
             if self.stat_dir(&seen)?.is_none() {
                 // A log that has moved counts as overwritten, so that it is refreshed. The open files of a deleted log stay readable,
                 // unless they were truncated.
-                seen.was_read_after_deletion = self.find(&seen, places)?.is_none();
-                return Ok(
-                    !seen.was_read_after_deletion || self.was_truncated_before_deletion(&seen)?
-                );
+                let has_moved = self.find(&seen, places)?.is_some();
+                seen.was_read_after_deletion = !has_moved;
+                return Ok(has_moved || self.was_truncated_before_deletion(&seen)?);
             }
             // The directory is still there. A segment file that is merely missing was deleted, and stays readable. Another file under a
             // known segment's name may come from a restore.

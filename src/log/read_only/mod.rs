@@ -161,13 +161,10 @@ impl Listed {
 
     /// Returns the state after one more listing, which starts at the monotonic time `now`.
     fn relisted(self, modified: TimestampMs, now: TimestampMs) -> Self {
+        let is_same = self.modified == modified;
         Self {
             modified,
-            first: if self.modified == modified {
-                self.first
-            } else {
-                now
-            },
+            first: if is_same { self.first } else { now },
             last: now,
             wall: SystemClock.now(),
         }
@@ -663,12 +660,8 @@ impl Refresher {
         }
         let mut writer = self.writer.lock();
         let end = writer.end();
-        let first = self
-            .published
-            .segments()
-            .first()
-            .map_or(end, |s| s.base_offset());
-        let start = stored.log_start.min(end).max(first);
+        let first = self.published.segments().first().map(|s| s.base_offset());
+        let start = stored.log_start.min(end).max(first.unwrap_or(end));
         // Only the first refresh after loading may lower the log start offset.
         if seen.is_new {
             self.published.mirror_start(start);
@@ -705,19 +698,12 @@ mod tests {
     #[test]
     fn a_modification_time_is_trusted_only_after_a_second_listing_one_tick_later() {
         // Lists a directory with the modification time `modified` at the monotonic time `now`, both in ms. The tick is 2000 ms.
-        let at = |before: Option<Listed>, modified, now| {
-            let modified = TimestampMs(modified);
-            Some(
-                before
-                    .unwrap_or(Listed::NEVER)
-                    .relisted(modified, TimestampMs(now)),
-            )
+        let at = |before: Listed, modified, now| {
+            before.relisted(TimestampMs(modified), TimestampMs(now))
         };
-        let is_current = |listed: Option<Listed>, modified| {
-            listed.is_some_and(|listed| listed.is_current(TimestampMs(modified), false))
-        };
+        let is_current = |listed: Listed, modified| listed.is_current(TimestampMs(modified), false);
         // The file system's clock differs from the local one.
-        let once = at(None, 77_000, 1000);
+        let once = at(Listed::NEVER, 77_000, 1000);
         assert!(!is_current(once, 77_000), "it may change within the tick");
         assert!(!is_current(at(once, 77_000, 2999), 77_000));
         let later = at(once, 77_000, 3000);
@@ -725,7 +711,7 @@ mod tests {
         assert!(!is_current(later, 77_001));
         assert!(!is_current(at(later, 77_001, 9000), 77_001));
         // A file system without modification times, then a clock that was set back.
-        assert!(!is_current(at(at(None, 0, 1000), 0, 9000), 0));
+        assert!(!is_current(at(at(Listed::NEVER, 0, 1000), 0, 9000), 0));
         assert!(!is_current(at(once, 77_000, 10), 77_000));
     }
 }

@@ -125,22 +125,16 @@ impl Refresher {
     /// Signals `bell`, on which a reader waits, at the next reported change. Returns false if the log is not watched.
     pub(crate) fn ring_on_change(&self, bell: &Arc<Bell>) -> bool {
         self.skip_watch_delay();
-        if self.versions(AsOf::LastCheck).is_none() {
-            return false;
-        }
-        let Some(watch) = self.watch() else {
-            return false;
-        };
+        let watch = self.versions(AsOf::LastCheck).and_then(|_| self.watch());
+        let Some(watch) = watch else { return false };
         watch.ring_on_change(bell);
         true
     }
 
     /// Returns the versions at the start of the last refresh, if it was complete.
     pub(crate) fn last_versions(&self) -> Option<Versions> {
-        self.watching
-            .lock()
-            .last_refresh
-            .map(|(versions, _)| versions)
+        let (versions, _) = self.watching.lock().last_refresh?;
+        Some(versions)
     }
 
     /// Whether the watch proves that no entry of the partition directory has changed since `then`.

@@ -79,12 +79,8 @@ pub(in crate::log) fn validate_leader(
     let stored = with_scratch(config, |scratch| match strategy(analysis, origin, config) {
         Strategy::Keep(offsets) => {
             check_batch(first, first, origin)?;
-            validate_in_place(
-                &batch_at(first_range)?,
-                offsets,
-                &rules,
-                &mut scratch.decoder,
-            )
+            let batch = batch_at(first_range)?;
+            validate_in_place(&batch, offsets, &rules, &mut scratch.decoder)
         }
         Strategy::Rebuild(target) => {
             if analysis.source_codec == Codec::None && target.codec == Codec::None {

@@ -78,7 +78,10 @@ pub(super) fn rebuild<'a>(
     }
     check_producer(first)?;
     if new.is_too_large {
-        return Err(too_large(max_message_bytes));
+        let text = format!(
+            "a batch is larger than {max_message_bytes} bytes once it is uncompressed (max.message.bytes)"
+        );
+        return Err(Error::new(ErrorKind::MessageTooLarge, text));
     }
     let options = BatchOptions {
         codec: target.codec,
@@ -151,14 +154,4 @@ fn negative_timestamp(index: usize, timestamp: TimestampMs) -> Error {
         ),
     )
     .at_record(index)
-}
-
-#[cold]
-fn too_large(max_message_bytes: u32) -> Error {
-    Error::new(
-        ErrorKind::MessageTooLarge,
-        format!(
-            "a batch is larger than {max_message_bytes} bytes once it is uncompressed (max.message.bytes)"
-        ),
-    )
 }
