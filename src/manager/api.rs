@@ -13,6 +13,7 @@ use super::{
     Erased, FailedLog, GroupOffset, History, Manager, OffsetReset, OpenCounts, Pass, Retained,
     Snapshot,
 };
+use crate::cleaner::erase::Choice;
 use crate::cleaner::stats::Cleaned;
 use crate::cleaner::watch::{CancelCheck, Progress};
 use crate::config::{ConfigSet, Resolved, TopicOverrides};
@@ -469,12 +470,8 @@ impl Manager {
         batch_bytes_max: Option<usize>,
     ) -> Result<Erased> {
         self.check_quarantine(log, key)?;
-        self.erase_records(
-            log,
-            &|record| record.key == Some(key),
-            pass,
-            batch_bytes_max,
-        )
+        let has_key: Choice<'_> = &|record| record.key == Some(key);
+        self.erase_records(log, has_key, pass, batch_bytes_max)
     }
 
     /// Fails if the quarantine of `log` may hold `key`, because no erasure reaches it.
@@ -700,11 +697,12 @@ impl Manager {
     ) -> Result<Cursor> {
         let mut cursor = self.claim_group(log, group, reset, options)?;
         let position = cursor.position();
+        let removed = cursor.watch_tombstones(group)?;
         // At offset 0 the group has read no value yet.
-        let removed = (cursor.watch_tombstones(group)?).filter(|_| position > Offset::ZERO);
-        if let Some(error) = self
-            .groups
-            .missed_tombstones(log, group, removed, position)?
+        if position > Offset::ZERO
+            && let Some(error) = self
+                .groups
+                .missed_tombstones(log, group, removed, position)?
         {
             if self.groups.can_commit() {
                 // A commit after the removal records that the group knows of it.

@@ -106,19 +106,14 @@ impl Manager {
         failed: &Item,
         chosen: Option<Rank>,
         error: Error,
-        request: Request,
+        mut request: Request,
         losses: &Losses,
     ) -> Result<Rank> {
         if !error.lacks_space() {
             return Err(error);
         }
-        let (log, request) = (
-            &failed.part.log,
-            Request {
-                rank: failed.part.rank,
-                ..request
-            },
-        );
+        let log = &failed.part.log;
+        request.rank = failed.part.rank;
         if request.rank == Rank::Plain && appends(items).next().is_none() {
             return Ok(Rank::Essential);
         }
@@ -132,50 +127,42 @@ impl Manager {
                 return Ok(next);
             }
         }
-        let own_bytes = if matches!(error.bound(), Some(SpaceBound::Topic(_))) {
-            request.bytes
-        } else {
-            0
-        };
-        let tombstones: Vec<_> = appends(items)
-            .filter(|_| matches!(request.rank, Rank::Relief { .. }))
-            .map(|item| (&*item.part.log, item.part.encoded()))
-            .collect();
+        let is_topic_limit = matches!(error.bound(), Some(SpaceBound::Topic(_)));
+        let own_bytes = if is_topic_limit { request.bytes } else { 0 };
+        let mut tombstones = Vec::new();
+        if matches!(request.rank, Rank::Relief { .. }) {
+            tombstones.extend(appends(items).map(|item| (&*item.part.log, item.part.encoded())));
+        }
         let need = Need {
             losses: Some(losses),
             tombstones: &tombstones,
             ..Need::of(log, request)
         };
-        self.reclaim
-            .on_roll()
-            .free_space(error, need)
-            .inspect_err(|_| {
-                // The program may wait for space on any log of the write.
-                for item in items {
-                    let named = item
-                        .commit
-                        .as_ref()
-                        .map_or(&item.part.log, |commit| &commit.log);
-                    named.note_refusal(Refused {
-                        request,
-                        own_bytes,
-                        log: Arc::downgrade(log),
-                    });
-                }
-            })
+        let freed = self.reclaim.on_roll().free_space(error, need);
+        if freed.is_err() {
+            // The program may wait for space on any log of the write.
+            for item in items {
+                let commit = item.commit.as_ref();
+                let named = commit.map_or(&item.part.log, |commit| &commit.log);
+                named.note_refusal(Refused {
+                    request,
+                    own_bytes,
+                    log: Arc::downgrade(log),
+                });
+            }
+        }
+        freed
     }
 
     fn try_write(&self, items: &mut Vec<Item>) -> Outcome<()> {
         let mut home = None;
         // Commits come last, so that an invalid write creates no offsets log.
         for commits in [false, true] {
-            for (at, item) in items
-                .iter_mut()
-                .enumerate()
-                .filter(|(_, item)| item.commit.is_some() == commits)
-            {
-                self.ranked(item.part.rank, || self.prepare_item(item, &mut home))
-                    .map_err(|e| Refusal::of((0, at), e))?;
+            for (at, item) in items.iter_mut().enumerate() {
+                if item.commit.is_some() == commits {
+                    self.ranked(item.part.rank, || self.prepare_item(item, &mut home))
+                        .map_err(|e| Refusal::of((0, at), e))?;
+                }
             }
         }
         let Some(dir) = home else { return Ok(()) };
@@ -232,11 +219,8 @@ impl Manager {
     fn dir_of(&self, log: &Arc<Log>) -> Result<&LogDir> {
         log.check_open()?;
         let health = log.dir_health();
-        let found = self
-            .dirs
-            .all()
-            .iter()
-            .find(|dir| Arc::ptr_eq(dir.health(), &health));
+        let dirs = self.dirs.all();
+        let found = dirs.iter().find(|dir| Arc::ptr_eq(dir.health(), &health));
         found.ok_or_else(|| {
             Error::invalid_argument(format!(
                 "the log {} belongs to another manager",

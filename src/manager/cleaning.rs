@@ -129,10 +129,8 @@ impl Cleaning {
     /// Whether this thread holds a log, so that waiting for another holder could deadlock.
     pub(super) fn is_held_by_caller(&self) -> bool {
         let caller = ThreadId::current();
-        self.users
-            .lock()
-            .values()
-            .any(|users| users.contains(&caller))
+        let all = self.users.lock();
+        all.values().any(|users| users.contains(&caller))
     }
 
     /// The pass of another thread that uses the headroom of `dir`.
@@ -164,11 +162,8 @@ impl Cleaning {
 
     fn enter(&self, partition: &TopicPartition) -> ThreadId {
         let user = ThreadId::current();
-        self.users
-            .lock()
-            .entry(partition.clone())
-            .or_default()
-            .push(user);
+        let mut all = self.users.lock();
+        all.entry(partition.clone()).or_default().push(user);
         user
     }
 
@@ -195,6 +190,12 @@ impl Cleaning {
         // A close first marks the manager as closed, and then aborts the running passes under this lock.
         self.context.check_open()?;
         Ok(Work::begin(self, &mut states, partition))
+    }
+
+    /// As [`Self::begin`], but fails with BUSY or CLEAN_PAUSED if the log is not free.
+    pub(super) fn begin_or_fail<'a>(&'a self, partition: &'a TopicPartition) -> Result<Work<'a>> {
+        self.begin(partition)?
+            .ok_or_else(|| self.not_free(partition))
     }
 
     /// As [`Self::begin`], even during a close. A pause or a close waits for the end of the work.
@@ -432,16 +433,11 @@ impl<'a> Work<'a> {
         loop {
             let mut states = cleaning.states.lock();
             let own = || (self.user, Arc::clone(&self.watch));
+            let mut rewrites = cleaning.rewrites.lock();
+            let holder = rewrites.entry(dir.to_owned()).or_insert_with(own).0;
+            drop(rewrites);
             // An aborted pass ends before it writes.
-            if cleaning
-                .rewrites
-                .lock()
-                .entry(dir.to_owned())
-                .or_insert_with(own)
-                .0
-                == self.user
-                || self.watch.is_aborted()
-            {
+            if holder == self.user || self.watch.is_aborted() {
                 return Ok(());
             }
             cleaning.changed.wait_for(&mut states, WAIT);
@@ -451,16 +447,18 @@ impl<'a> Work<'a> {
     }
 
     pub(super) fn end(&mut self) -> Result<()> {
-        self.cleaning.take().map_or(Ok(()), |cleaning| {
-            cleaning
-                .rewrites
-                .lock()
-                .retain(|_, (_, watch)| !Arc::ptr_eq(watch, &self.watch));
-            let ended = cleaning.states.lock().end(self.partition);
-            cleaning.leave(self.partition, self.user);
-            cleaning.notify();
-            ended.map(drop)
-        })
+        let Some(cleaning) = self.cleaning.take() else {
+            return Ok(());
+        };
+        let is_own = |watch: &Arc<Watch>| Arc::ptr_eq(watch, &self.watch);
+        cleaning
+            .rewrites
+            .lock()
+            .retain(|_, (_, watch)| !is_own(watch));
+        let ended = cleaning.states.lock().end(self.partition);
+        cleaning.leave(self.partition, self.user);
+        cleaning.notify();
+        ended.map(drop)
     }
 }
 

@@ -84,11 +84,11 @@ impl LimitWarnings {
             let dirty_bytes: u64 = closed.map(|segment| segment.size_bytes()).sum();
             let other_bytes = log.size_bytes().saturating_sub(dirty_bytes);
             // The next run may still clean what this one has appended.
-            let is_behind = dirty_bytes > 2 * other_bytes + COMPACTED_SLACK_BYTES + appended;
+            let is_lagging = dirty_bytes > 2 * other_bytes + COMPACTED_SLACK_BYTES + appended;
             // This log promises a bound, and was too large to be compacted at the close.
             let is_near_bound =
                 config.rules.has_prompt_upkeep && dirty_bytes > other_bytes + COMPACTED_SLACK_BYTES;
-            if is_behind || is_near_bound {
+            if is_lagging || is_near_bound {
                 let problem = format!("{dirty_bytes} bytes of the log are not compacted");
                 let reason = "this run ended before the cleaner completed a pass; call klog_clean before the close";
                 self.report(log, Obstacle::new(Cause::ShortRuns, &problem, reason));

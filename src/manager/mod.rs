@@ -267,14 +267,9 @@ impl Manager {
     /// As [`Self::open`], for a command that works on some `logs`. Recovery removes no record from another log: if that is
     /// corrupt, it fails to load with CANCELLED. Closing does no maintenance on the committed offsets.
     #[doc(hidden)]
-    pub fn open_for(
-        options: ManagerOptions,
-        logs: &[crate::types::TopicPartition],
-    ) -> Result<Self> {
-        Self::open_with(
-            options,
-            Custody::Only(Arc::new(logs.iter().cloned().collect())),
-        )
+    pub fn open_for(options: ManagerOptions, logs: &[TopicPartition]) -> Result<Self> {
+        let logs = Arc::new(logs.iter().cloned().collect());
+        Self::open_with(options, Custody::Only(logs))
     }
 
     /// Lets a read-only manager commit, through `fs`.

@@ -54,8 +54,10 @@ pub(super) fn after_retention(log: &Log) -> Vec<Obstacle> {
 
 /// Describes the excess if the log is beyond the bound of its `retention.bytes`.
 pub(super) fn size_excess(log: &Log, config: &LogConfig) -> Option<String> {
-    let is_applied = config.cleanup_policy.delete && config.deletion.size.is_none();
-    let limit = config.retention_bytes.filter(|_| is_applied)?;
+    if !config.cleanup_policy.delete || config.deletion.size.is_some() {
+        return None;
+    }
+    let limit = config.retention_bytes?;
     let slack = limit / 4 + (1 << 20) + u64::from(config.max_message_bytes);
     let bytes = log.size_bytes();
     (bytes > limit.saturating_add(slack))
@@ -111,9 +113,10 @@ fn of_size(log: &Log, config: &LogConfig) -> Option<Obstacle> {
 
 /// Recovery needs up to two producer snapshots, however small the log is.
 fn of_producers(log: &Log, config: &LogConfig) -> Option<Obstacle> {
-    let allowed = config
-        .snapshot_bytes_max()
-        .filter(|_| config.rules.retains_on_roll)?;
+    let allowed = config.snapshot_bytes_max()?;
+    if !config.rules.retains_on_roll {
+        return None;
+    }
     let bytes = log.snapshot_bytes().filter(|bytes| *bytes > allowed)?;
     let problem = format!(
         "the log's files may exceed retention.bytes={}",
@@ -177,14 +180,13 @@ fn of_active_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     if span_ms <= slack_ms(limit) {
         return None;
     }
+    let problem = format!("records will outlive retention.ms={limit} by {span_ms} ms");
     if config.rules.rolls_by_clock {
-        let problem = format!("records will outlive retention.ms={limit} by {span_ms} ms");
         let reason = "they were appended with old timestamps beside newer ones; state segment.ms to roll by the timestamps";
         // A timestamp that is a little ahead also widens the segment, but delays no record for long.
         let is_late = log.now().0.saturating_sub(first.0) > slack_ms(limit);
         return is_late.then(|| Obstacle::new(Cause::LongSegment, &problem, reason));
     }
-    let problem = format!("records will outlive retention.ms={limit} by {span_ms} ms");
     let reason = format!(
         "retention deletes whole segments, and one may span segment.ms={}; lower that",
         config.segment_ms
@@ -256,8 +258,11 @@ impl Holders {
             let reason = format!("a transaction is open at offset {stable}; commit or abort it");
             return Some(Obstacle::new(Cause::Transaction, problem, &reason));
         }
-        let (position, _) = log.holding_group().filter(|_| self.groups)?;
-        let reason = log.describe_hold().filter(|_| position < end)?;
-        Some(Obstacle::new(Cause::Group, problem, &reason))
+        let (position, _) = log.holding_group()?;
+        if !self.groups {
+            return None;
+        }
+        let reason = log.describe_hold()?;
+        (position < end).then(|| Obstacle::new(Cause::Group, problem, &reason))
     }
 }

@@ -199,15 +199,13 @@ impl OnRoll {
         spared: Option<&str>,
         operation: impl Fn() -> Result<T>,
     ) -> Result<T> {
+        let need = Need {
+            spared,
+            ..Need::default()
+        };
         loop {
             match operation() {
-                Err(e) => self.free_space(
-                    e,
-                    Need {
-                        spared,
-                        ..Need::default()
-                    },
-                )?,
+                Err(e) => self.free_space(e, need)?,
                 outcome => return outcome,
             };
         }
@@ -254,14 +252,9 @@ impl LogListener for OnRoll {
     }
 
     fn free_space(&self, error: Error, need: Need<'_>) -> Result<Rank> {
-        match self
-            .reclaim
-            .get()
-            .and_then(Weak::upgrade)
-            .filter(|_| error.lacks_space())
-        {
-            None => Err(error),
-            Some(reclaim) => reclaim.free_space(error, need),
+        match self.reclaim.get().and_then(Weak::upgrade) {
+            Some(reclaim) if error.lacks_space() => reclaim.free_space(error, need),
+            _ => Err(error),
         }
     }
 
@@ -276,9 +269,8 @@ pub(super) fn remove_expired(log: &Log, _: &Work<'_>) -> Result<bool> {
     log.warn_of_unconsumed(expired.log_start, "retention.bytes");
     let mut has_removed = false;
     for _ in 0..expired.segments {
-        has_removed |= log
-            .spilling(|| remove_oldest(log, expired.log_start))?
-            .is_some();
+        let removed = log.spilling(|| remove_oldest(log, expired.log_start))?;
+        has_removed |= removed.is_some();
     }
     log.end_retention();
     // Files that other calls have marked as deleted would exceed the limit too.

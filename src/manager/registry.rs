@@ -280,10 +280,8 @@ impl Update<'_> {
         let (all_topics, topics) = &mut *self.1.deleted.lock();
         *all_topics += counts;
         let mut following = self.0.range(TopicPartition::new(topic, i32::MIN)..);
-        if following
-            .next()
-            .is_some_and(|(other, _)| *other.topic == *topic)
-        {
+        let next = following.next();
+        if next.is_some_and(|(other, _)| *other.topic == *topic) {
             *topics.entry(topic.to_owned()).or_default() += counts;
         } else {
             topics.remove(topic);

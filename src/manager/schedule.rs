@@ -131,12 +131,8 @@ impl Schedule {
             .min_by_key(|(_, entry)| entry.due)?;
         let task = entry.task;
         let next = entry.period_ms.map(|period_ms| {
-            let next = later(entry.due, period_ms);
-            if next > now {
-                next
-            } else {
-                later(now, period_ms)
-            }
+            let on_time = later(entry.due, period_ms);
+            later(if on_time > now { entry.due } else { now }, period_ms)
         });
         match next.filter(|&next| next > now) {
             Some(next) => entry.due = next,
@@ -147,24 +143,16 @@ impl Schedule {
     }
 
     pub(super) fn reschedule(&self, task: Task, due: TimestampMs) {
-        for entry in self
-            .entries
-            .lock()
-            .iter_mut()
-            .filter(|entry| entry.task == task)
-        {
+        let mut entries = self.entries.lock();
+        if let Some(entry) = entries.iter_mut().find(|entry| entry.task == task) {
             entry.due = due;
         }
     }
 
     /// Makes a task due at `due`, unless it is due earlier.
     pub(super) fn bring_forward(&self, task: Task, due: TimestampMs) {
-        if let Some(entry) = self
-            .entries
-            .lock()
-            .iter_mut()
-            .find(|entry| entry.task == task)
-        {
+        let mut entries = self.entries.lock();
+        if let Some(entry) = entries.iter_mut().find(|entry| entry.task == task) {
             entry.due = entry.due.min(due);
         }
     }

@@ -243,10 +243,10 @@ impl Manager {
                 self.schedule.reschedule(task, next);
                 // The logs of an offline directory keep their files.
                 let offline = self.dirs.all().iter().filter(|dir| !dir.is_online());
-                offline
-                    .filter(|dir| self.logs().iter().any(|log| dir.holds(log)))
-                    .try_for_each(|dir| dir.health().check())
-                    .and(removed.map(drop))
+                let mut with_logs =
+                    offline.filter(|dir| self.logs().iter().any(|log| dir.holds(log)));
+                with_logs.try_for_each(|dir| dir.health().check())?;
+                removed.map(drop)
             }
             Task::ProducerExpiry => for_each(self.logs(), |log| log.expire_producers().map(drop)),
             Task::Cleaner => {

@@ -146,11 +146,11 @@ impl WriteBatch {
     /// What the last write has appended for an item. `None` if it failed, or if the item has no records.
     #[must_use]
     pub fn result(&self, item: usize) -> Option<AppendResult> {
-        self.items
-            .get(item)
-            .filter(|item| item.commit.is_none())?
-            .part
-            .result
+        let item = self.items.get(item)?;
+        if item.commit.is_some() {
+            return None;
+        }
+        item.part.result
     }
 
     /// The item that made the last write fail, if a single one did.

@@ -133,10 +133,10 @@ impl Compaction {
             self.repair_checkpoint(log, &examined, options, Store::Buffered)?;
             Ok((work, examined))
         };
-        let work = self
-            .cleaning
-            .begin(partition)?
-            .filter(|_| !log.is_deleted());
+        let work = self.cleaning.begin(partition)?;
+        if work.is_some() && log.is_deleted() {
+            return Ok(None);
+        }
         let examined = work.map(examine).transpose();
         examined.inspect_err(|e| self.cleaning.record_failure(partition, e))
     }

@@ -58,28 +58,22 @@ impl Compaction {
             log.roll_for_upkeep()?;
         }
         log.flush()?;
-        let cleaned = self.clean(
-            log,
-            &CleanOptions {
-                first_dirty,
-                ..unthrottled()
-            },
-            Store::Now,
-        )?;
+        let options = CleanOptions {
+            first_dirty,
+            ..unthrottled()
+        };
+        let cleaned = self.clean(log, &options, Store::Now)?;
         log.remove_due(TimestampMs(i64::MAX)).map(|_| cleaned)
     }
 
     /// What a pass after a roll would do.
     pub(in crate::manager) fn preview(&self, log: &Arc<Log>) -> Result<Option<Cleaned>> {
-        self.clean(
-            log,
-            &CleanOptions {
-                roll: Roll::First,
-                pass: Some(Pass::DryRun),
-                ..unthrottled()
-            },
-            Store::Now,
-        )
+        let options = CleanOptions {
+            roll: Roll::First,
+            pass: Some(Pass::DryRun),
+            ..unthrottled()
+        };
+        self.clean(log, &options, Store::Now)
     }
 
     /// What a pass would do after a split of the segment at `base`. `position` is that of a batch, whose offset is returned too.
@@ -89,9 +83,7 @@ impl Compaction {
         base: Offset,
         position: u64,
     ) -> Result<Option<(Cleaned, Offset)>> {
-        let Some(work) = self.cleaning.begin(log.partition())? else {
-            return Err(self.cleaning.not_free(log.partition()));
-        };
+        let work = self.cleaning.begin_or_fail(log.partition())?;
         let examined = self.examine(log, self.dirs.cleaner_offset(log)?, Active::AsItIs)?;
         let segments = log.segments();
         let segment = segments

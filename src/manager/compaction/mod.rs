@@ -208,9 +208,7 @@ impl Compaction {
             drop(borrowing);
             self.on_roll.keep_limits(log);
         }
-        let Some(mut work) = self.cleaning.begin(partition)? else {
-            return Err(self.cleaning.not_free(partition));
-        };
+        let mut work = self.cleaning.begin_or_fail(partition)?;
         let checkpoint = match options.first_dirty {
             Some(offset) => Some(offset),
             None => self.dirs.cleaner_offset(log)?,
@@ -257,18 +255,15 @@ impl Compaction {
         }
         self.context.check_owned()?;
         let partition = log.partition();
-        let dir = self
-            .dirs
-            .of(log)
-            .filter(|_| contains(&self.registry.read(), log));
-        let Some(dir) = dir else {
-            let message = format!("the log {partition} belongs to another manager");
-            return Err(self.registry.unknown(partition, message));
+        let dir = match self.dirs.of(log) {
+            Some(dir) if contains(&self.registry.read(), log) => dir,
+            _ => {
+                let message = format!("the log {partition} belongs to another manager");
+                return Err(self.registry.unknown(partition, message));
+            }
         };
         // A close, a move and a truncation wait for the end of this work.
-        let Some(work) = self.cleaning.begin(partition)? else {
-            return Err(self.cleaning.not_free(partition));
-        };
+        let work = self.cleaning.begin_or_fail(partition)?;
         log.check_open()?;
         Self::take_headroom(log, &work, None)?;
         dir.health().journal().erase(self.context.fs())?;
@@ -297,12 +292,14 @@ impl Compaction {
         }
         // After a close, another process may own the directories.
         let _no_close = self.registry.block_swaps();
-        let mut dirs = self
-            .dirs
-            .online()
-            .filter(|_| self.context.check_open().is_ok());
-        self.context
-            .essential(|| dirs.try_for_each(|dir| self.dirs.flush_cleaner_offsets(dir)))
+        self.context.essential(|| {
+            for dir in self.dirs.online() {
+                if self.context.check_open().is_ok() {
+                    self.dirs.flush_cleaner_offsets(dir)?;
+                }
+            }
+            Ok(())
+        })
     }
 
     fn store_checkpoint(&self, log: &Log, offset: Offset, store: Store) -> Result<()> {
@@ -423,9 +420,9 @@ impl Compaction {
             Err(_) => Some(cleanable.first_dirty),
         };
         // A thread that has aborted the pass is about to change the log. One that aborts later waits for the checkpoint.
-        let stored = match end.filter(|_| !work.watch().is_aborted()) {
-            Some(end) => self.store_checkpoint(log, end, store),
-            None => Ok(()),
+        let stored = match end {
+            Some(end) if !work.watch().is_aborted() => self.store_checkpoint(log, end, store),
+            _ => Ok(()),
         };
         let stored = work.end().and(stored);
         let cleaned = outcome?;
@@ -483,19 +480,20 @@ impl Compaction {
     /// be about to replace. Unlike Kafka, it includes uncleanable logs, because deleting a segment needs none of its batches.
     fn retain_compacted(&self) -> Result<()> {
         let logs = self.registry.logs();
+        let admit = |log| self.begin_compacted_retention(log);
         let retained = self
             .retention
-            .retain_in_background(&logs, Pass::Apply, |log| {
-                let config = log.config();
-                if !config.cleanup_policy.compact
-                    || !config.deletion.is_managed
-                    || self.on_roll.is_unopened(log)
-                {
-                    return Ok(None);
-                }
-                self.cleaning.begin(log.partition())
-            });
+            .retain_in_background(&logs, Pass::Apply, admit);
         retained.map(drop)
+    }
+
+    fn begin_compacted_retention<'a>(&'a self, log: &'a Log) -> Result<Option<Work<'a>>> {
+        let config = log.config();
+        let is_compacted = config.cleanup_policy.compact && config.deletion.is_managed;
+        if !is_compacted || self.on_roll.is_unopened(log) {
+            return Ok(None);
+        }
+        self.cleaning.begin(log.partition())
     }
 }
 

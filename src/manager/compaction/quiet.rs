@@ -215,15 +215,13 @@ impl Compaction {
         let Some(found) = self.clean(log, &options, Store::Now)? else {
             return Ok(false);
         };
-        let freed = found
-            .stats
-            .read_bytes
-            .saturating_sub(found.stats.written_bytes);
+        let stats = found.stats;
+        let freed = stats.read_bytes.saturating_sub(stats.written_bytes);
         let remaining = log.size_bytes().saturating_sub(freed);
         // `delete.retention.ms` starts with the first pass over a tombstone, and a quiet log would never have that pass.
         let starts_expiry = is_quiet
-            && found.stats.batches(BatchFate::RewrittenWithHorizon) > 0
-            && found.stats.records(Fate::KeepTombstone) > found.stats.records(Fate::KeepLatest);
+            && stats.batches(BatchFate::RewrittenWithHorizon) > 0
+            && stats.records(Fate::KeepTombstone) > stats.records(Fate::KeepLatest);
         if starts_expiry || freed > remaining + COMPACTED_ROLL_BYTES_MIN {
             options.pass = None;
             return Ok(self.clean(log, &options, Store::Now)?.is_some());

@@ -220,10 +220,8 @@ impl LogDir {
     }
 
     pub(crate) fn list_replica(&self, partition: &TopicPartition, is_replica: bool) -> Result<()> {
-        self.checkpointing
-            .lock()
-            .replicas
-            .set(self, partition, is_replica)
+        let mut listed = self.checkpointing.lock();
+        listed.replicas.set(self, partition, is_replica)
     }
 
     pub(crate) fn read_checkpoints(
@@ -367,17 +365,14 @@ impl Dirs {
     pub(crate) fn forget_recovery_point(dir: &LogDir, partition: &TopicPartition) -> Result<()> {
         let _listed = dir.checkpointing.lock();
         let fs = dir.context.fs();
-        let mut points = dir
-            .health
-            .stored_offsets(fs, RECOVERY_POINT_FILE)?
-            .unwrap_or_default();
+        let stored = dir.health.stored_offsets(fs, RECOVERY_POINT_FILE)?;
+        let mut points = stored.unwrap_or_default();
         points.remove(partition);
-        match dir.health.write_checkpoint(
-            fs,
-            RECOVERY_POINT_FILE,
-            checkpoint::write(&points),
-            Urgency::IfChanged,
-        ) {
+        let content = checkpoint::write(&points);
+        match dir
+            .health
+            .write_checkpoint(fs, RECOVERY_POINT_FILE, content, Urgency::IfChanged)
+        {
             Err(e) if e.lacks_space() => {
                 remove_file_if_exists(fs, &dir.path.join(RECOVERY_POINT_FILE))?;
                 dir.sync()
@@ -405,13 +400,10 @@ impl Dirs {
         listed.check_open(dir)?;
         let mut offsets = Checkpoints::default();
         // The future logs first: a move unregisters one only after its log has arrived.
-        for future in self
-            .registry
-            .read_futures()
-            .values()
-            .filter(|log| dir.holds(log))
-        {
-            offsets.add(future, Limit::None);
+        for future in self.registry.read_futures().values() {
+            if dir.holds(future) {
+                offsets.add(future, Limit::None);
+            }
         }
         listed.add(dir, logs);
         for log in listed.current(dir) {

@@ -69,8 +69,11 @@ impl Dirs {
     /// Lowers the first dirty offset to `offset`, before a truncation that makes the log dirty from there.
     pub(crate) fn lower_cleaner_offset(&self, log: &Log, offset: Offset) -> Result<()> {
         self.change_cleaner_offsets(self.of(log), log.partition(), |offsets| {
-            let stored = offsets.get_mut(log.partition());
-            stored.is_some_and(|stored| std::mem::replace(stored, offset.min(*stored)) > offset)
+            match offsets.get_mut(log.partition()) {
+                Some(stored) if *stored > offset => *stored = offset,
+                _ => return false,
+            }
+            true
         })
     }
 

@@ -139,8 +139,10 @@ impl Dirs {
             return Ok(());
         }
         let _swapping = self.registry.begin_swap();
-        for (path, future) in orphans().filter(|_| self.registry.log(partition).is_err()) {
-            self.set_aside(partition, &path, future.as_deref())?;
+        for (path, future) in orphans() {
+            if self.registry.log(partition).is_err() {
+                self.set_aside(partition, &path, future.as_deref())?;
+            }
         }
         Ok(())
     }
@@ -153,9 +155,8 @@ impl Dirs {
         };
         // The zero id stands for a corrupt file.
         let id_of = |log: &Log| log.identity().ok()??.log_id.filter(|id| *id != Uuid::ZERO);
-        if id_of(log)
-            .zip(id_of(&future))
-            .is_some_and(|(own, copied)| own != copied)
+        if let (Some(own), Some(copied)) = (id_of(log), id_of(&future))
+            && own != copied
         {
             let _swapping = self.registry.begin_swap();
             self.set_aside(log.partition(), &future.dir(), Some(&future))?;
@@ -173,13 +174,10 @@ impl Dirs {
         let Some(dir) = self.parent_of(path) else {
             return Ok(());
         };
-        let stray = dir
-            .path()
-            .join(marked_dir_name(partition, Uuid::random()?, "stray"));
-        dir.context
-            .fs()
-            .rename(path, &stray)
-            .map_err(|e| dir.record_error(e))?;
+        let name = marked_dir_name(partition, Uuid::random()?, "stray");
+        let stray = dir.path().join(name);
+        let fs = dir.context.fs();
+        fs.rename(path, &stray).map_err(|e| dir.record_error(e))?;
         dir.health().name_removed();
         if let Some(future) = future {
             future.mark_deleted();

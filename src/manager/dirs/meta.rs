@@ -86,11 +86,11 @@ pub(super) fn check_ensemble(dirs: &[LogDir], report: &mut Report) {
         let problem = if own.directory_id.is_some_and(Uuid::is_reserved) {
             Some("its directory.id is reserved".to_owned())
         } else {
-            earlier
-                .find_map(|other| {
-                    contradiction(own, &other.meta.read()).map(|what| (what, &other.path))
-                })
-                .map(|(what, path)| format!("its {what} contradicts that of {}", path.display()))
+            earlier.find_map(|other| {
+                let what = contradiction(own, &other.meta.read())?;
+                let path = other.path.display();
+                Some(format!("its {what} contradicts that of {path}"))
+            })
         };
         if let Some(problem) = problem {
             let path = dir.path.join(meta_properties::FILE);

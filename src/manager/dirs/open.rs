@@ -46,11 +46,8 @@ pub(in crate::manager) fn open_dirs(
     options.config.broker.check_dirs(&options.dirs)?;
     let mut dirs: Vec<LogDir> = Vec::new();
     let mut seen: Vec<PathBuf> = Vec::new();
-    let paths = options
-        .dirs
-        .iter()
-        .map(|given| absolute(given))
-        .collect::<Result<Vec<_>>>()?;
+    let paths = options.dirs.iter().map(|given| absolute(given));
+    let paths = paths.collect::<Result<Vec<_>>>()?;
     let unmounted = if options.config.broker.follows_kafka {
         Vec::new()
     } else {
@@ -73,10 +70,10 @@ pub(in crate::manager) fn open_dirs(
                     let text = format!("Duplicate log directory found: {all}");
                     return Err(Error::invalid_argument(text).in_file(&path));
                 }
-                if let Some(other) = seen
-                    .iter()
-                    .find(|other| canonical.starts_with(other) || other.starts_with(&canonical))
-                {
+                let is_nested = |other: &&PathBuf| {
+                    canonical.starts_with(other) || other.starts_with(&canonical)
+                };
+                if let Some(other) = seen.iter().find(is_nested) {
                     return Err(Error::invalid_argument(format!(
                         "the log directories {} and {} are nested; use separate directories",
                         other.display(),
@@ -138,11 +135,11 @@ fn open_spaces(
     context: &Context,
     report: &mut Report,
 ) -> Result<()> {
+    if options.access != Access::Own {
+        return Ok(());
+    }
     let given = options.config.broker.dir_max_bytes;
-    for dir in dirs
-        .iter()
-        .filter(|dir| dir.is_online() && options.access == Access::Own)
-    {
+    for dir in dirs.iter().filter(|dir| dir.is_online()) {
         let mut limit = given;
         if given.is_none() && options.config.broker.uses_stored_limit {
             match read_stored_limit(&*options.fs, &dir.path) {
@@ -159,11 +156,8 @@ fn open_spaces(
             }
             if let Some(stored) = limit {
                 // The smallest limit decides the size of all segments.
-                let least = Arc::make_mut(&mut options.config)
-                    .broker
-                    .dir_max_bytes
-                    .get_or_insert(stored);
-                *least = stored.min(*least);
+                let broker = &mut Arc::make_mut(&mut options.config).broker;
+                broker.dir_max_bytes = Some(stored.min(broker.dir_max_bytes.unwrap_or(stored)));
             }
         }
         let volume = context.disk().volume(&dir.path);
@@ -194,11 +188,9 @@ fn open_spaces(
             );
             report.add(FindingKind::Config, (&dir.path, None), text);
         }
-        match dir.health.space().open(
-            context.disk(),
-            SpaceOptions { limit, rules },
-            is_stored_by_klog,
-        ) {
+        let space = dir.health.space();
+        let space_options = SpaceOptions { limit, rules };
+        match space.open(context.disk(), space_options, is_stored_by_klog) {
             Err(e) if e.kind() == ErrorKind::InvalidConfig => return Err(e),
             Err(e) => dir.fail(e, report),
             Ok(()) if options.config.broker.stores_limit && !is_stores => {
@@ -237,9 +229,8 @@ fn create_checkpoints(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
 
 /// What an unfinished copy into `dir` may have left out. Empty if there is none.
 pub(crate) fn read_incomplete(fs: &dyn FileSystem, dir: &Path) -> Result<Incomplete> {
-    let (path, parse) = (dir.join(incomplete::FILE), |content: &[u8]| {
-        Ok(Incomplete::parse(content))
-    });
+    let path = dir.join(incomplete::FILE);
+    let parse = |content: &[u8]| Ok(Incomplete::parse(content));
     let read = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, parse)?;
     Ok(read.map_or_else(Incomplete::default, |parsed| {
         parsed.unwrap_or_else(|_| Incomplete::parse(&[]))
@@ -335,11 +326,8 @@ fn validate(fs: &dyn FileSystem, path: &Path, options: &ManagerOptions) -> Resul
         Ok(_) => sync_name(fs, path)?,
     }
     // Detects an unreadable directory before anything is written to it.
-    if fs
-        .list(path)?
-        .iter()
-        .any(|entry| entry.name == RESTORING_DIR)
-    {
+    let entries = fs.list(path)?;
+    if entries.iter().any(|entry| entry.name == RESTORING_DIR) {
         return Err(unfinished_restore(path));
     }
     fs.canonicalize(path)

@@ -64,17 +64,16 @@ impl Dirs {
 
     /// Applies the file of a log that has just loaded. Returns what to report; a failure does not affect the log.
     pub(crate) fn trim_as_marked(&self, log: &Log) -> Option<String> {
-        let dir = self.of(log).filter(|_| self.all().len() > 1)?;
+        let dir = self.of(log)?;
+        if self.all().len() <= 1 {
+            return None;
+        }
         // Only the owner loads future logs.
         dir.context.check_owned().ok()?;
         let partition = log.partition();
         let path = log.dir().join(FILE);
-        let stored = read_parsed(
-            dir.context.fs(),
-            &path,
-            SMALL_FILE_BYTES_MAX,
-            outdated::parse,
-        );
+        let fs = dir.context.fs();
+        let stored = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, outdated::parse);
         let stored = stored.transpose()?.and_then(|parsed| parsed);
         let Some(future) = self.registry.future(partition) else {
             let _no_swap = self.registry.block_swaps();

@@ -50,10 +50,8 @@ pub(crate) fn empty_mount_points(fs: &dyn FileSystem, paths: &[PathBuf]) -> Vec<
     }
     let mut errors = Vec::new();
     for (path, file) in paths.iter().zip(&files) {
-        let is_known = has_moved
-            || members
-                .iter()
-                .any(|member| member.path_hash == hash_of(path));
+        let is_here = |member: &Member| member.path_hash == hash_of(path);
+        let is_known = has_moved || members.iter().any(is_here);
         if file.is_none() && is_known && has_no_data(fs, path) {
             let text = format!(
                 "the log directory {} is empty, but its siblings know a directory in its place; mount its disk; if the disk is lost, \
@@ -68,10 +66,8 @@ pub(crate) fn empty_mount_points(fs: &dyn FileSystem, paths: &[PathBuf]) -> Vec<
 
 /// Fails if one of `dirs` is an empty mount point, so that it is unknown which logs they hold.
 pub fn check_mounted(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Result<()> {
-    let paths = dirs
-        .iter()
-        .map(|dir| absolute(dir))
-        .collect::<Result<Vec<_>>>()?;
+    let paths = dirs.iter().map(|dir| absolute(dir));
+    let paths = paths.collect::<Result<Vec<_>>>()?;
     empty_mount_points(fs, &paths).pop().map_or(Ok(()), Err)
 }
 
@@ -136,15 +132,11 @@ pub(super) fn store_siblings(
     let mut members: Vec<Member> = Vec::new();
     for (dir, file) in &files {
         // A command may reach a directory through another path than its program does.
-        let stored = file
-            .members
-            .iter()
-            .find(|member| member.id == file.id && !is_program);
-        members.push(
-            stored
-                .copied()
-                .unwrap_or_else(|| Member::at(file.id, &dir.path)),
-        );
+        let stored = file.members.iter().find(|member| member.id == file.id);
+        members.push(match stored {
+            Some(stored) if !is_program => *stored,
+            _ => Member::at(file.id, &dir.path),
+        });
     }
     // Only a program drops the directories that it no longer names. A command may be given any of them. An offline directory may be any.
     if !is_program || !dirs.iter().all(LogDir::is_online) {

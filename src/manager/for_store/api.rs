@@ -235,10 +235,7 @@ impl Manager {
     }
 
     fn begin_upkeep<'a>(&'a self, log: &'a Log) -> Result<Work<'a>> {
-        let work = self
-            .cleaning
-            .begin(log.partition())?
-            .ok_or_else(|| self.cleaning.not_free(log.partition()))?;
+        let work = self.cleaning.begin_or_fail(log.partition())?;
         log.resume().map(|()| work)
     }
 

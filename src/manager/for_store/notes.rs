@@ -28,11 +28,8 @@ impl Notes {
         partition: &TopicPartition,
         group: &str,
     ) -> impl Iterator<Item = (&u32, &(Offset, Vec<u8>))> {
-        self.0
-            .get(partition)
-            .and_then(|groups| groups.get(group))
-            .into_iter()
-            .flatten()
+        let groups = self.0.get(partition);
+        groups.and_then(|all| all.get(group)).into_iter().flatten()
     }
 
     /// The notes of a group whose commit is the record at `commit`.
@@ -68,19 +65,12 @@ impl Notes {
         (number, value): Note,
         at: Offset,
     ) {
-        match (
-            self.0
-                .get_mut(partition)
-                .and_then(|groups| groups.get_mut(group)),
-            value,
-        ) {
+        let groups = self.0.get_mut(partition);
+        match (groups.and_then(|groups| groups.get_mut(group)), value) {
             (Some(notes), Some(value)) => _ = notes.insert(number, (at, value)),
             (None, Some(value)) => {
-                _ = self
-                    .0
-                    .entry(partition.clone())
-                    .or_default()
-                    .insert(group.to_owned(), [(number, (at, value))].into());
+                let groups = self.0.entry(partition.clone()).or_default();
+                groups.insert(group.to_owned(), [(number, (at, value))].into());
             }
             (Some(notes), None) => {
                 notes.remove(&number);

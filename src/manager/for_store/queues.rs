@@ -85,10 +85,10 @@ pub(in crate::manager) fn choose<T>(
     let mut cheap = all.clone().filter(|(_, sparse)| sparse.is_cheap());
     let most = cheap.clone().map(|(_, sparse)| sparse.gain()).max();
     let first = cheap.find(|(_, sparse)| Some(2 * sparse.gain()) >= most);
-    first.or_else(|| {
-        let best = all.max_by_key(|(_, sparse)| sparse.gain() * 1000 / sparse.bytes);
-        best.filter(|_| total >= worthwhile)
-    })
+    if first.is_some() || total < worthwhile {
+        return first;
+    }
+    all.max_by_key(|(_, sparse)| sparse.gain() * 1000 / sparse.bytes)
 }
 
 /// The result of reading a segment, which holds while its `offsets` have as many `needed` records.
@@ -113,8 +113,8 @@ fn recall<T: Clone>(known: &Known<T>, segment: &Arc<Segment>) -> Option<T> {
 struct Memory {
     measured: Known<Measured>,
     records: Known<u64>,
-    /// When the background has last looked, and how many segments it has left.
-    look: Option<(TimestampMs, usize)>,
+    /// When the background task last checked the queue, and how many segments remained.
+    last_check: Option<(TimestampMs, usize)>,
 }
 
 pub(in crate::manager) struct Queues {
@@ -149,12 +149,8 @@ impl Queues {
     }
 
     fn with_memory<T>(&self, log: &Log, work: impl FnOnce(&mut Memory) -> T) -> T {
-        work(
-            self.memory
-                .lock()
-                .entry(log.partition().clone())
-                .or_default(),
-        )
+        let mut all = self.memory.lock();
+        work(all.entry(log.partition().clone()).or_default())
     }
 
     /// The segments of a log that compaction would shrink. A corrupt one is left alone.
@@ -321,7 +317,7 @@ impl Queues {
             let compacted = self.compact_cheap(log);
             let now = self.context.clock().monotonic();
             self.with_memory(log, |memory| {
-                memory.look = Some((now, log.segments().len()));
+                memory.last_check = Some((now, log.segments().len()));
             });
             match compacted {
                 Err(e)
@@ -341,8 +337,8 @@ impl Queues {
             return false;
         }
         let now = self.context.clock().monotonic();
-        let look = self.with_memory(log, |memory| memory.look);
-        look.is_none_or(|(then, before)| {
+        let last_check = self.with_memory(log, |memory| memory.last_check);
+        last_check.is_none_or(|(then, before)| {
             now.0 - then.0 >= LOOK_INTERVAL_MS || count >= before + LOOK_SEGMENTS
         })
     }

@@ -4,25 +4,23 @@ use std::sync::Arc;
 
 use super::position::Consumed;
 use super::shard::LOCAL;
-use super::{Groups, out_of_range};
-use crate::config::TopicOverrides;
+use super::{CreateOffsets, Groups, check_range};
 use crate::error::Result;
 use crate::format::builder::BatchBuilder;
 use crate::format::offset_commit::{self, Commit, Metadata};
 use crate::log::{Log, Outcome, Refusal};
 use crate::manager::for_store::notes;
 use crate::manager::write_batch::{Position, QueuedItems};
-use crate::types::{Offset, TopicPartition};
 
 impl Groups {
     /// Checks a commit, and returns the log that will store it.
     pub(in crate::manager) fn offsets_log_for(
         &self,
         commit: &Position,
-        create: impl Fn(&TopicPartition, &TopicOverrides) -> Result<Arc<Log>>,
+        create: impl CreateOffsets,
     ) -> Result<Arc<Log>> {
         self.check_consumer(&commit.log, &commit.group)?;
-        check_range(commit)?;
+        check_range(&commit.log, &commit.group, Some(commit.offset))?;
         self.recall_tombstones(&commit.log, &commit.group);
         self.context.essential(|| {
             self.take_over(&commit.log, &commit.group, &create)?;
@@ -39,11 +37,8 @@ impl Groups {
         writes: &mut [QueuedItems],
         store: impl FnOnce(&mut [QueuedItems]) -> Outcome<()>,
     ) -> Outcome<()> {
-        if writes
-            .iter()
-            .flat_map(|queued| &queued.write)
-            .all(|item| item.commit.is_none())
-        {
+        let mut items = writes.iter().flat_map(|queued| &queued.write);
+        if items.all(|item| item.commit.is_none()) {
             return store(writes);
         }
         let mut state = self.store.lock();
@@ -72,40 +67,24 @@ impl Groups {
     }
 }
 
-fn check_range(
-    Position {
-        log, group, offset, ..
-    }: &Position,
-) -> Result<()> {
-    if (Offset::ZERO..=log.end_offset()).contains(offset) {
-        log.check_open()
-    } else {
-        Err(out_of_range(log, group, *offset))
-    }
-}
-
 fn encode(position: &Position, builder: &mut BatchBuilder) -> Result<()> {
-    check_range(position)?;
-    let identity = Consumed::new(&position.log).identify(position.offset)?;
+    let (log, group) = (&position.log, &*position.group);
+    check_range(log, group, Some(position.offset))?;
+    let identity = Consumed::new(log).identify(position.offset)?;
     let commit = Commit {
         offset: position.offset,
         metadata: identity.map_or_else(
             || Metadata::Text("".into()),
             |id| Metadata::Identity(id.into()),
         ),
-        time: position.log.commit_time(&position.group, position.offset),
+        time: log.commit_time(group, position.offset),
         topic_id: None,
     };
     let (mut key, mut value) = (Vec::with_capacity(64), Vec::with_capacity(256));
-    offset_commit::write_key(&mut key, &position.group, position.log.partition());
+    offset_commit::write_key(&mut key, group, log.partition());
     offset_commit::write_value(&mut value, &commit);
     builder.clear();
     builder.push(commit.time, Some(&key), Some(&value), [LOCAL].into_iter())?;
-    notes::encode(
-        builder,
-        (&position.group, position.log.partition()),
-        &position.notes,
-        commit.time,
-        &mut key,
-    )
+    let owner = (group, log.partition());
+    notes::encode(builder, owner, &position.notes, commit.time, &mut key)
 }

@@ -74,10 +74,8 @@ impl Groups {
     /// Forgets a read-only log that its owner has deleted.
     pub(crate) fn forget_followed(&self, deleted: &TopicPartition) {
         if let Some(consumer) = self.consumer.get() {
-            consumer
-                .claims
-                .lock()
-                .retain(|(partition, _), _| partition != deleted);
+            let mut claims = consumer.claims.lock();
+            claims.retain(|(partition, _), _| partition != deleted);
         }
         let mut state = self.store.lock();
         state.files().forget(deleted);
@@ -89,13 +87,12 @@ impl Groups {
     /// Whether this is a consumer that must be refreshed to find the offsets log, which the owner has created meanwhile.
     pub(crate) fn lacks_offsets_log(&self) -> bool {
         let first = || TopicPartition::new(OFFSETS_TOPIC, 0);
-        self.consumer.get().is_some()
-            && !self
-                .registry
-                .log(&first())
-                .is_ok_and(|log| !log.is_deleted())
-            && (self.dirs.online())
-                .any(|dir| exists(self.context.fs(), &dir.partition_path(&first())).unwrap_or(true))
+        let is_live = |log: Arc<Log>| !log.is_deleted();
+        if self.consumer.get().is_none() || self.registry.log(&first()).is_ok_and(is_live) {
+            return false;
+        }
+        let mut paths = self.dirs.online().map(|dir| dir.partition_path(&first()));
+        paths.any(|path| exists(self.context.fs(), &path).unwrap_or(true))
     }
 
     /// Claims the group, and calls `open` with the log and the committed offsets up to date.
@@ -145,7 +142,9 @@ impl Groups {
         else {
             return self.context.check_owned();
         };
-        if let Some(offset) = offset.filter(|_| stored < Offset::ZERO || stored > end) {
+        if let Some(offset) = offset
+            && (stored < Offset::ZERO || stored > end)
+        {
             return Err(out_of_range(log, group, offset));
         }
         self.with_file(consumer, claim, log, group, |file| {
@@ -164,7 +163,10 @@ impl Groups {
                 return Ok(());
             }
             self.await_move(consumer, log, file)?;
-            if let Some(versions) = versions.filter(|_| is_repeated && *file.dir() == *log.dir()) {
+            if let Some(versions) = versions
+                && is_repeated
+                && *file.dir() == *log.dir()
+            {
                 file.keep_open(versions);
             }
             file.check_named()
@@ -258,10 +260,8 @@ impl Groups {
     fn await_arrival(&self, consumer: &Consumer, log: &Log, dir: &Path) -> Result<()> {
         let mut others = self.dirs.online().filter(|other| !other.is_parent_of(dir));
         others.try_for_each(|other| {
-            let (fs, lock) = (
-                &*consumer.fs,
-                other.partition_path(log.partition()).join(MOVE_LOCK),
-            );
+            let fs = &*consumer.fs;
+            let lock = other.partition_path(log.partition()).join(MOVE_LOCK);
             self.wait_while(log, dir, || Ok(exists(fs, &lock)? && fs.is_locked(&lock)?))
         })
     }

@@ -50,8 +50,9 @@ impl Files {
     pub(super) fn read(&mut self, log: &Log, group: &str) -> Result<Option<Slot>> {
         let (path, content) = loop {
             let dir = log.dir();
-            let Some(path) = group_files::path(&dir, group).filter(|_| log.is_online()) else {
-                return Ok(None);
+            let path = match group_files::path(&dir, group) {
+                Some(path) if log.is_online() => path,
+                _ => return Ok(None),
             };
             match group_files::read(&*self.fs, &path)? {
                 // The log has just moved.

@@ -213,9 +213,8 @@ impl Groups {
             .iter()
             .any(|held| held == group);
         let expected = position.or(holds_records.then_some(Offset::ZERO));
-        Ok(log
-            .cursor(start, options)
-            .resumed_from(expected.unwrap_or(start)))
+        let cursor = log.cursor(start, options);
+        Ok(cursor.resumed_from(expected.unwrap_or(start)))
     }
 
     fn check_consumer(&self, log: &Log, group: &str) -> Result<()> {
@@ -248,25 +247,17 @@ impl Groups {
     ) -> Result<Option<Arc<Log>>> {
         self.check_consumer(log, group)?;
         if let Some(consumer) = self.consumer.get() {
-            return self
-                .commit_as_consumer(consumer, log, group, offset, durability)
-                .map(|()| None);
+            self.commit_as_consumer(consumer, log, group, offset, durability)?;
+            return Ok(None);
         }
         self.context.check_owned()?;
-        let check_range = || match offset {
-            Some(offset) if offset < Offset::ZERO || offset > log.end_offset() => {
-                Err(out_of_range(log, group, offset))
-            }
-            _ => log.check_open(),
-        };
-        check_range()?;
+        check_range(log, group, offset)?;
         if let (Some(offset), WriteDurability::Synced) = (offset, durability) {
             log.flush_appended(offset)?;
         }
         if self.is_cut_off(group) {
-            return self
-                .commit_to_file(log, group, offset, durability, check_range)
-                .map(|()| None);
+            self.commit_to_file(log, group, offset, durability)?;
+            return Ok(None);
         }
         self.take_over(log, group, &create)?;
         if offset.is_none() && !self.has_offsets_log() {
@@ -276,7 +267,7 @@ impl Groups {
         let mut state = self.store.lock();
         state.check_not_shared()?;
         // Again, now that the lock excludes truncation.
-        check_range()?;
+        check_range(log, group, offset)?;
         let offsets = self.write(&mut state, log, group, offset)?;
         let due = Self::take_due(&mut state, group);
         drop(state);
@@ -338,7 +329,13 @@ impl Groups {
         if self.has_offsets_log() {
             return Ok(());
         }
-        let overrides = self.offsets_overrides(consumed)?;
+        if self.topics.is_brokers(consumed.partition()) {
+            let text = format!(
+                "the broker has not created {OFFSETS_TOPIC} and would discard klog's; run a consumer group against it once"
+            );
+            return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
+        }
+        let overrides = TopicOverrides::of_offsets_topic();
         // The flush makes the overrides durable.
         create(&TopicPartition::new(OFFSETS_TOPIC, 0), &overrides)?.flush()
     }
@@ -369,23 +366,8 @@ impl Groups {
     #[must_use]
     fn take_due(state: &mut State, group: &str) -> Option<Arc<Log>> {
         let (offsets, shard) = state.home(group).ok()?;
-        shard.take_due(
-            OBSOLETE_BYTES_MAX.min(offsets.obsolete_bytes_max()),
-            &offsets,
-        )
-    }
-
-    /// The overrides to create the offsets topic with. Fails if a broker owns the `consumed` log.
-    fn offsets_overrides(&self, consumed: &Log) -> Result<TopicOverrides> {
-        if self.topics.is_brokers(consumed.partition()) {
-            return Err(Error::new(
-                ErrorKind::UnknownTopicOrPartition,
-                format!(
-                    "the broker has not created {OFFSETS_TOPIC} and would discard klog's; run a consumer group against it once"
-                ),
-            ));
-        }
-        Ok(TopicOverrides::of_offsets_topic())
+        let threshold = OBSOLETE_BYTES_MAX.min(offsets.obsolete_bytes_max());
+        shard.take_due(threshold, &offsets)
     }
 
     /// Returns the offsets logs that the caller should compact before a close.
@@ -473,6 +455,16 @@ impl Groups {
             self.context.emit_task_failed(Task::Checkpoint, &error);
         }
         Ok(truncated)
+    }
+}
+
+/// Fails unless the log is open and `offset` can be committed in it.
+fn check_range(log: &Log, group: &str, offset: Option<Offset>) -> Result<()> {
+    match offset {
+        Some(offset) if offset < Offset::ZERO || offset > log.end_offset() => {
+            Err(out_of_range(log, group, offset))
+        }
+        _ => log.check_open(),
     }
 }
 

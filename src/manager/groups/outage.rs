@@ -3,10 +3,10 @@
 //! A second offsets log would make both unusable. So the owner commits to the group's file in the consumed log, as a consumer in
 //! another process does. That file takes precedence over the offsets log, and is copied into it once its directory is back (`fold`).
 
-use super::Groups;
 use super::locked::{LockedFile, in_use};
 use super::position::Consumed;
 use super::store::State;
+use super::{Groups, check_range};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_file::FILE_BYTES;
 use crate::format::offset_commit::OFFSETS_TOPIC;
@@ -56,11 +56,8 @@ impl Groups {
         let state = self.store.lock();
         state.check_partitions_known()?;
         if state.is_empty() {
-            let checked = self
-                .dirs
-                .all()
-                .iter()
-                .try_for_each(|dir| dir.health().check());
+            let dirs = self.dirs.all();
+            let checked = dirs.iter().try_for_each(|dir| dir.health().check());
             checked.map_err(|e| e.context(format_args!("cannot look for {OFFSETS_TOPIC}")))?;
         }
         Ok(())
@@ -91,22 +88,17 @@ impl Groups {
         group: &str,
         offset: Option<Offset>,
         durability: WriteDurability,
-        check: impl Fn() -> Result<()>,
     ) -> Result<()> {
         let _no_move = self.registry.block_swaps();
         let mut state = self.store.lock();
         state.check_not_shared()?;
-        check()?;
+        // The lock excludes truncation.
+        check_range(log, group, offset)?;
         let health = log.dir_health();
         health.check()?;
         self.dirs.check_files_stay(log)?;
-        let committed = self.write_file(
-            &mut state,
-            log,
-            group,
-            offset.unwrap_or(Offset::NONE),
-            durability,
-        );
+        let offset = offset.unwrap_or(Offset::NONE);
+        let committed = self.write_file(&mut state, log, group, offset, durability);
         // The log may have been deleted meanwhile.
         committed.or_else(|e| log.check_open().and_then(|()| Err(health.record_error(e))))
     }
@@ -125,13 +117,8 @@ impl Groups {
         let is_first = state.files().read(log, group)?.is_none();
         // A commit must work on a full disk, because it lets retention delete records.
         let with_space = |write: &dyn Fn() -> Result<()>| {
-            borrowing_reserve(
-                fs,
-                log.dir_health().path(),
-                Some(&path),
-                FILE_BYTES as u64,
-                write,
-            )
+            let health = log.dir_health();
+            borrowing_reserve(fs, health.path(), Some(&path), FILE_BYTES as u64, write)
         };
         if is_first {
             with_space(&|| fs.open(&path, OpenMode::Create).map(drop))?;

@@ -130,15 +130,17 @@ impl Shard {
         if !self.is_written {
             return None;
         }
-        let is_scattered = !std::mem::replace(&mut self.has_counted_segments, true) && {
+        let is_first_check = !std::mem::replace(&mut self.has_counted_segments, true);
+        let is_scattered = is_first_check && {
             let count = log.segments().len();
             count > SMALL_SEGMENTS_MAX && log.size_bytes() <= count as u64 * SMALL_SEGMENT_BYTES
         };
         let bytes = &mut self.obsolete_bytes;
-        (is_scattered || *bytes >= least && *bytes >= log.size_bytes() / 3).then(|| {
+        let is_due = is_scattered || *bytes >= least && *bytes >= log.size_bytes() / 3;
+        if is_due {
             *bytes = 0;
-            Arc::clone(log)
-        })
+        }
+        is_due.then(|| Arc::clone(log))
     }
 
     /// Durably corrects a partition's positions and lowers them to a limit, or deletes them for `None`.
@@ -163,8 +165,8 @@ impl Shard {
             }
         }
         for (group, offset) in changes {
-            let (mut change, mut notes) =
-                (Change::Delete, self.notes.tombstones(partition, &group));
+            let mut change = Change::Delete;
+            let mut notes = self.notes.tombstones(partition, &group);
             if let (Some((consumed, _)), Some(offset)) = (&mut limit, offset) {
                 // An active member has started from the corrected position already.
                 notes.retain(|(number, _)| ![ACTIVE, MARKS, MEMBERSHIP].contains(number));
@@ -174,25 +176,19 @@ impl Shard {
         }
         // The active member of a store's group may have read beyond a truncation, so it must start again from its commits.
         if limit.is_some_and(|(consumed, limit)| limit < consumed.end_offset()) {
-            let (groups, note) = (
-                self.table
-                    .get(partition)
-                    .into_iter()
-                    .flat_map(BTreeMap::keys),
-                (ACTIVE, None),
-            );
+            let note = (ACTIVE, None);
+            let groups = self
+                .table
+                .get(partition)
+                .into_iter()
+                .flat_map(BTreeMap::keys);
             let active: Vec<_> = groups
                 .filter(|group| self.notes.tombstones(partition, group).contains(&note))
                 .cloned()
                 .collect();
+            let notes = [note];
             for group in active {
-                self.append(
-                    log,
-                    partition,
-                    &group,
-                    Change::Keep,
-                    std::slice::from_ref(&note),
-                )?;
+                self.append(log, partition, &group, Change::Keep, &notes)?;
             }
         }
         self.catch_up(log)?;
@@ -263,12 +259,8 @@ impl Shard {
         let key = record.key.unwrap_or_default();
         let Some((group, partition)) = offset_commit::parse_key(key)? else {
             if let Some((group, partition, number)) = offset_commit::parse_note_key(key) {
-                self.set_note(
-                    &partition,
-                    &group,
-                    (number, record.value.map(<[u8]>::to_vec)),
-                    record.offset,
-                );
+                let note = (number, record.value.map(<[u8]>::to_vec));
+                self.set_note(&partition, &group, note, record.offset);
             }
             return Ok(());
         };
@@ -281,7 +273,8 @@ impl Shard {
             mut commit => {
                 let is_local = record.headers.eq([LOCAL]);
                 // A Kafka client may commit another offset with the metadata that it has fetched.
-                if let Some(commit) = commit.as_mut().filter(|_| is_local)
+                if is_local
+                    && let Some(commit) = &mut commit
                     && let Some(identity) = CommitIdentity::parse(commit.metadata.text())
                 {
                     commit.metadata = self.share(identity);
@@ -300,10 +293,8 @@ impl Shard {
     fn complete(&mut self, commits: Table) {
         for (partition, groups) in commits {
             for (group, Entry { commit, at, .. }) in groups {
-                if self
-                    .get(&partition, &group)
-                    .is_none_or(|known| known.at < at)
-                {
+                let known = self.get(&partition, &group);
+                if known.is_none_or(|known| known.at < at) {
                     self.set(&partition, &group, Some(commit), at);
                 }
             }
@@ -327,10 +318,8 @@ impl Shard {
         commit: Option<Commit>,
         at: Offset,
     ) -> bool {
-        let known = self
-            .table
-            .get_mut(partition)
-            .and_then(|groups| groups.get_mut(group));
+        let groups = self.table.get_mut(partition);
+        let known = groups.and_then(|groups| groups.get_mut(group));
         let before = known.as_ref().map(|entry| entry.commit.offset);
         if let Some(Metadata::Identity(replaced)) = known.as_ref().map(|e| &e.commit.metadata)
             // Only this entry and the set refer to it.
@@ -424,21 +413,13 @@ impl Shard {
                 offset_commit::write_value(&mut self.scratch, commit);
             }
             let (key, value) = self.scratch.split_at(key_bytes);
-            self.builder.push(
-                time,
-                Some(key),
-                commit.as_ref().map(|_| value),
-                [LOCAL].into_iter(),
-            )?;
+            let value = commit.is_some().then_some(value);
+            self.builder
+                .push(time, Some(key), value, [LOCAL].into_iter())?;
         }
         let commit_bytes = self.scratch.len();
-        notes::encode(
-            &mut self.builder,
-            (group, partition),
-            notes,
-            time,
-            &mut self.scratch,
-        )?;
+        let owner = (group, partition);
+        notes::encode(&mut self.builder, owner, notes, time, &mut self.scratch)?;
         let options = AppendOptions::default();
         let done = if self.builder.uncompressed_bytes() > LARGE_BATCH_BYTES {
             // The notes of a million jobs may change together, and only one batch is atomic.

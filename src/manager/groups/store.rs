@@ -218,11 +218,8 @@ impl State {
 
     /// The partition count. Without metadata, every stored group must confirm it.
     fn partitions(&mut self) -> Result<i32> {
-        if let Some(count) = self
-            .broker
-            .map(|broker| broker.partitions)
-            .or(self.inferred)
-        {
+        let known = self.broker.map(|broker| broker.partitions);
+        if let Some(count) = known.or(self.inferred) {
             return Ok(count);
         }
         self.check_partitions_known()?;
@@ -284,12 +281,9 @@ impl State {
         let commit = shard
             .get(log.partition(), group)
             .filter(|entry| !is_in_file && Some(entry.commit.offset) == position);
-        Ok(Noted {
-            position,
-            notes: shard
-                .notes()
-                .read(log.partition(), group, commit.map(|entry| entry.at)),
-        })
+        let commit_at = commit.map(|entry| entry.at);
+        let notes = shard.notes().read(log.partition(), group, commit_at);
+        Ok(Noted { position, notes })
     }
 
     /// As [`Self::noted`], but as it was last written. It does no I/O, so that an assertion changes no simulated run.
@@ -351,9 +345,8 @@ impl State {
             return Ok(None);
         }
         let (_, shard) = self.home(group)?;
-        Ok(shard
-            .get(log.partition(), group)
-            .map(|entry| entry.commit.time))
+        let entry = shard.get(log.partition(), group);
+        Ok(entry.map(|entry| entry.commit.time))
     }
 
     /// The time of a group's entry, if its writer knows nothing of group files. An unreadable offsets log has no entry.
@@ -423,12 +416,10 @@ impl State {
                 partition_for_group(group, broker.partitions) == number
             })
         };
-        if let Some((_, failed)) = self
-            .failed
-            .iter()
-            .find(|(number, _)| may_store(**number, only))
-        {
-            return Err(failed.error.clone());
+        for (number, failed) in &self.failed {
+            if may_store(*number, only) {
+                return Err(failed.error.clone());
+            }
         }
         let (mut found, mut in_files) = (Vec::new(), BTreeSet::new());
         for (log, group) in files {

@@ -235,11 +235,8 @@ impl Lifecycle {
             is_made = made.is_ok() || exists(fs, path).unwrap_or(true);
             made?;
             // Nothing is known about the files in a directory that appeared after startup, so they are recovered (manager.md 3.4).
-            if fs
-                .list(path)?
-                .iter()
-                .all(|entry| group_file::is_own(&entry.name))
-            {
+            let entries = fs.list(path)?;
+            if entries.iter().all(|entry| group_file::is_own(&entry.name)) {
                 load.new_name = Some(dir.health().name_made());
                 load.shutdown = Shutdown::Clean;
             } else {

@@ -82,11 +82,8 @@ impl Lifecycle {
         for log in self.registry.logs() {
             if let Err(e) = self.dirs.set_foreign_future_aside(&log) {
                 let text = format!("cannot set the copy of an earlier log of this name aside: {e}");
-                report.add(
-                    FindingKind::Ignored,
-                    log_in(&log.dir(), log.partition()),
-                    text,
-                );
+                let dir = log.dir();
+                report.add(FindingKind::Ignored, log_in(&dir, log.partition()), text);
             }
             self.on_roll.admit(&log, true);
             self.topics.admit_loaded(&log, report);

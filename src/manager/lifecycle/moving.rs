@@ -22,6 +22,7 @@ use crate::log::{
 };
 use crate::manager::dirs::{LogDir, MoveIntent, load_options};
 use crate::manager::{HighWatermarks, Role};
+use crate::types::TopicPartition;
 
 /// How often a move starts again because its swap has found the disk full. Each time it copies the whole log.
 const RESTARTS_MAX: u32 = 3;
@@ -30,6 +31,18 @@ enum Attempt {
     Moved,
     /// The swap has closed the copy and frozen the log, so it could not free space and continue. The copy is deleted.
     SwapFoundDiskFull(Error),
+}
+
+/// Renames the copy in `path` back to its name as a future log. If that fails, `dir` may hold a second log of the partition.
+fn undo_rename(dir: &LogDir, partition: &TopicPartition, path: &Path, future: &Path) -> Result<()> {
+    match dir.rename(path, future) {
+        Err(e) if !e.is_not_found() => {
+            dir.unserved().add(partition);
+            dir.health().name_removed();
+            Err(dir.record_error(e))
+        }
+        _ => Ok(()),
+    }
 }
 
 impl Lifecycle {
@@ -84,10 +97,8 @@ impl Lifecycle {
     ) -> Result<Attempt> {
         let partition = log.partition();
         self.free_space_to_move(log, to)?;
-        let Some(future) = self
-            .on_roll
-            .retrying_if_full(None, || self.future_in(log, to))?
-        else {
+        let find_future = || self.future_in(log, to);
+        let Some(future) = self.on_roll.retrying_if_full(None, find_future)? else {
             return Ok(Attempt::Moved);
         };
         let was_interrupted = Cell::new(false);
@@ -135,12 +146,12 @@ impl Lifecycle {
                 is_copy_deleted = self.dirs.delete_future(&future).is_ok();
             }
         }
-        // Files are missing because the log was deleted meanwhile.
-        let e = log
-            .check_open()
-            .err()
-            .filter(|_| e.is_not_found())
-            .unwrap_or(e)
+        let e = match log.check_open() {
+            // Files are missing because the log was deleted meanwhile.
+            Err(deleted) if e.is_not_found() => deleted,
+            _ => e,
+        };
+        let e = e
             .context(format_args!("move {partition} to {}", to.path().display()))
             .in_partition(partition.partition);
         if is_swap_undone && is_copy_deleted && e.is_no_space() && e.is_io() {
@@ -152,22 +163,18 @@ impl Lifecycle {
     /// Frees the space for the whole copy at once, so that no record is deleted for a move that cannot fit.
     fn free_space_to_move(&self, log: &Log, to: &LogDir) -> Result<()> {
         let space = to.health().space();
-        let Some(usage) = space.usage().filter(|_| !to.holds(log)) else {
-            return Ok(());
+        let usage = match space.usage() {
+            Some(usage) if !to.holds(log) => usage,
+            _ => return Ok(()),
         };
-        let future = self
-            .registry
-            .future(log.partition())
-            .filter(|future| to.holds(future));
+        let future = self.registry.future(log.partition());
+        let future = future.filter(|future| to.holds(future));
         let mut request = log.request_to_copy(space);
         // The copy reports a file that cannot be read.
         let quarantined = |log: &Log| -> u64 {
             let (fs, dir) = (self.context.fs(), log.dir().join(QUARANTINE_DIR));
-            let files = fs
-                .list(&dir)
-                .into_iter()
-                .flatten()
-                .flat_map(|entry| fs.stat(&dir.join(entry.name)));
+            let entries = fs.list(&dir).into_iter().flatten();
+            let files = entries.flat_map(|entry| fs.stat(&dir.join(entry.name)));
             files.map(|file| file.len + usage.budget.block).sum()
         };
         // Each roll adds indexes and a snapshot, and leaves a part of a block unused.
@@ -183,16 +190,10 @@ impl Lifecycle {
         };
         request.rolls = 1;
         if request.bytes > 0 && usage.shortfall(&request) > 0 {
-            let freed = self
-                .on_roll
-                .free_space(space.full(), Need::of(log, request));
-            freed.map_err(|e| {
-                e.context(format_args!(
-                    "move {} to {}",
-                    log.partition(),
-                    to.path().display()
-                ))
-            })?;
+            let (partition, target) = (log.partition(), to.path().display());
+            self.on_roll
+                .free_space(space.full(), Need::of(log, request))
+                .map_err(|e| e.context(format_args!("move {partition} to {target}")))?;
         }
         Ok(())
     }
@@ -206,10 +207,8 @@ impl Lifecycle {
         log.check_open()?;
         let partition = log.partition();
         for failed in self.registry.failed(partition, Role::Future) {
-            if let Some(dir) = self
-                .dirs
-                .parent_of(&failed.dir)
-                .filter(|dir| dir.is_online())
+            if let Some(dir) = self.dirs.parent_of(&failed.dir)
+                && dir.is_online()
             {
                 self.dirs.remove_copy(dir, partition, &failed.dir)?;
             }
@@ -297,10 +296,8 @@ impl Lifecycle {
             .and_then(|()| copy_writer_history(fs, &log.dir(), &future.dir()))
             .map_err(|e| to.record_error(e))?;
         self.dirs.checkpoint(to, Urgency::Now)?;
-        to.list_replica(
-            partition,
-            log.is_watermark_manual() && !log.config().rules.follows_kafka,
-        )?;
+        let is_replica = log.is_watermark_manual() && !log.config().rules.follows_kafka;
+        to.list_replica(partition, is_replica)?;
         // The first dirty offset of an older log of this name must not apply to the copy.
         self.dirs.take_cleaner_offset(to, partition)?;
         let no_commits = self.copy_group_files(log, future, from, to)?;
@@ -316,14 +313,7 @@ impl Lifecycle {
                 .map(|copy| frozen.switch_to_copy(copy))
                 .map_err(|e| {
                     // The copy becomes a future log again, if possible.
-                    undone = match to.rename(&intent.to, &before) {
-                        Err(e) if !e.is_not_found() => {
-                            to.unserved().add(partition);
-                            to.health().name_removed();
-                            Err(to.record_error(e))
-                        }
-                        _ => Ok(()),
-                    };
+                    undone = undo_rename(to, partition, &intent.to, &before);
                     to.record_error(e)
                 })
         });
@@ -389,12 +379,10 @@ impl Lifecycle {
         }
         let stored = self.dirs.checkpoint(from, Urgency::BeforeAppend);
         // A crash between these two steps loses the first dirty offset, and the log is cleaned from its start.
-        let moved = self
-            .dirs
-            .take_cleaner_offset(from, partition)
-            .and_then(|offset| {
-                offset.map_or(Ok(()), |offset| self.dirs.store_cleaner_offset(log, offset))
-            });
+        let moved = match self.dirs.take_cleaner_offset(from, partition) {
+            Ok(Some(offset)) => self.dirs.store_cleaner_offset(log, offset),
+            taken => taken.map(drop),
+        };
         cleared.and(stored).and(moved)
     }
 

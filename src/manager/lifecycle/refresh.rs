@@ -168,11 +168,11 @@ impl Lifecycle {
         for dir in self.dirs.online() {
             let refreshed = refresher.checkpoints(dir).map(|checkpoints| {
                 changes::check();
-                for log in logs.iter().filter(|log| {
-                    dir.holds(log) && !log.is_current(&checkpoints.stored(log.partition()))
-                }) {
-                    let refreshed = self.refresh_one(log, &checkpoints.stored(log.partition()));
-                    first = first.clone().and(refreshed);
+                for log in &logs {
+                    if dir.holds(log) && !log.is_current(&checkpoints.stored(log.partition())) {
+                        let refreshed = self.refresh_one(log, &checkpoints.stored(log.partition()));
+                        first = first.clone().and(refreshed);
+                    }
                 }
             });
             first = first.and(refreshed);
@@ -181,10 +181,8 @@ impl Lifecycle {
         first = first.and(self.topics.reread_changed(&logs));
         // After all logs, because a deleted one may have been created again in any directory.
         for dir in self.dirs.online() {
-            let versions = logs
-                .iter()
-                .filter(|log| dir.holds(log))
-                .find_map(|log| log.known_versions());
+            let mut here = logs.iter().filter(|log| dir.holds(log));
+            let versions = here.find_map(|log| log.known_versions());
             let state = versions.map(|now| (now.parent, now.expires, self.registry.changes()));
             if state.is_some() && refresher.searched.lock().get(dir.path()) == state.as_ref() {
                 continue;
@@ -194,10 +192,8 @@ impl Lifecycle {
             if let (Some(state), Ok([])) = (state, listed.as_deref())
                 && self.registry.read_failed().is_empty()
             {
-                refresher
-                    .searched
-                    .lock()
-                    .insert(dir.path().to_owned(), state);
+                let mut searched = refresher.searched.lock();
+                searched.insert(dir.path().to_owned(), state);
             }
             first = first.and(listed.map(|new| found.extend(new)));
         }
@@ -256,10 +252,13 @@ impl Lifecycle {
         };
         self.expire_read_only_producers();
         let partition = log.partition();
-        let is_current = contains(&self.registry.read(), log);
-        let Some(dir) = self.dirs.of(log).filter(|_| is_current) else {
-            let message = format!("the log {partition} belongs to another manager");
-            return Err(self.registry.unknown(partition, message));
+        let is_registered = contains(&self.registry.read(), log);
+        let dir = match self.dirs.of(log) {
+            Some(dir) if is_registered => dir,
+            _ => {
+                let message = format!("the log {partition} belongs to another manager");
+                return Err(self.registry.unknown(partition, message));
+            }
         };
         let stored = refresher.checkpoints(dir)?.stored(partition);
         self.refresh_one(log, &stored)?;

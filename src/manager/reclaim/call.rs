@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::plan::Step;
-use super::state::LogState;
+use super::state::{LogState, SegmentState};
 use crate::error::Error;
 use crate::io::{Bound, Budget, Request, Usage};
 use crate::log::{Log, Losses, Need};
@@ -32,11 +32,8 @@ impl TopicNeed<'_> {
             limit: self.limit,
             block: 1,
         };
-        Usage::of(
-            budget,
-            self.ceiling,
-            self.logs.iter().map(|log| log.size_bytes()).sum(),
-        )
+        let taken = self.logs.iter().map(|log| log.size_bytes()).sum();
+        Usage::of(budget, self.ceiling, taken)
     }
 }
 
@@ -113,7 +110,8 @@ impl<'a> Call<'a> {
                 ..usage
             }),
             Shortage::Topic(topic) => {
-                Some(topic.usage()).filter(|usage| usage.shortfall(request) > 0)
+                let usage = topic.usage();
+                (usage.shortfall(request) > 0).then_some(usage)
             }
             Shortage::OwnLimit(_) | Shortage::Disk => None,
         }
@@ -129,9 +127,10 @@ impl<'a> Call<'a> {
         let (Step::Split(base, _), Some(budget)) = (step, self.budget) else {
             return false;
         };
-        let mut segments = log.segments.iter();
-        self.has_losses()
-            && segments.any(|one| one.base == base && one.bytes <= budget.segment_bytes())
+        let is_ordinary = |segment: &SegmentState| {
+            segment.base == base && segment.bytes <= budget.segment_bytes()
+        };
+        self.has_losses() && log.segments.iter().any(is_ordinary)
     }
 
     pub(super) fn is_met(&self) -> bool {

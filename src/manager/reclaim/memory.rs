@@ -24,8 +24,10 @@ pub(super) struct Memory {
 pub(super) struct LogMemory {
     log: Weak<Log>,
     truncations: u64,
-    /// Its own appended bytes, and those of all logs when that number last changed.
-    appended: (u64, u64),
+    /// The bytes that were appended to this log.
+    appended: u64,
+    /// The value of [`Memory::appended`] when this log last grew.
+    total_at_last_append: u64,
     /// The segments that cannot be split.
     corrupt: BTreeSet<Offset>,
     /// Until this time, compacting a segment up to a position would free less than its split takes.
@@ -72,30 +74,31 @@ impl Memory {
 
     /// Whether the log has had a share of the last `bytes` that were appended.
     pub(super) fn is_active(&mut self, log: &Arc<Log>, bytes: u64) -> bool {
-        let (own, (before, mut at)) = (log.counts().bytes_in, self.of(log).appended);
-        if own > before {
-            self.appended += own - before;
-            at = self.appended;
-            self.of(log).appended = (own, at);
+        let appended = log.counts().bytes_in;
+        let known = self.of(log);
+        let mut total_at_last_append = known.total_at_last_append;
+        if appended > known.appended {
+            self.appended += appended - known.appended;
+            total_at_last_append = self.appended;
+            let known = self.of(log);
+            (known.appended, known.total_at_last_append) = (appended, total_at_last_append);
         }
-        own > 0 && self.appended - at <= bytes
+        appended > 0 && self.appended - total_at_last_append <= bytes
     }
 }
 
 impl LogMemory {
     /// Returns for how many milliseconds the consumers are not known to have finished anything. `now` is on the monotonic clock.
     pub(super) fn note_progress(&mut self, progress: Progress, now: TimestampMs) -> u64 {
-        match self.progress.replace(progress) {
-            // They have finished all that they had then, which says nothing about the records that have come since.
-            Some(before) if progress.spent_below >= before.end => self.progressed_at = None,
-            Some(before)
-                if progress.spent_below > before.spent_below
-                    || before.garbage_bytes.is_some()
-                        && progress.garbage_bytes > before.garbage_bytes =>
-            {
+        if let Some(before) = self.progress.replace(progress) {
+            let has_more_garbage =
+                before.garbage_bytes.is_some() && progress.garbage_bytes > before.garbage_bytes;
+            if progress.spent_below >= before.end {
+                // They have finished all that they had then, which says nothing about the records appended since.
+                self.progressed_at = None;
+            } else if progress.spent_below > before.spent_below || has_more_garbage {
                 self.progressed_at = Some(now);
             }
-            _ => {}
         }
         self.progressed_at
             .map_or(u64::MAX, |at| now.0.abs_diff(at.0))
@@ -146,20 +149,15 @@ impl LogMemory {
     pub(super) fn settle(&mut self, log: &Log, end: Offset, time: TimestampMs) -> Result<()> {
         let mut until = TimestampMs(time.0.saturating_add(SETTLED_MS_MAX));
         self.tombstone_bytes = 0;
-        for segment in log
-            .segments()
-            .iter()
-            .take_while(|segment| segment.base_offset() < end)
-        {
+        let segments = log.segments();
+        for segment in segments.iter().take_while(|one| one.base_offset() < end) {
             for batch in segment.batches_in(0..segment.size_bytes()) {
-                let batch = batch?;
-                if let Some(horizon) = batch
-                    .header
-                    .delete_horizon()
-                    .filter(|horizon| *horizon > time)
+                let header = batch?.header;
+                if let Some(horizon) = header.delete_horizon()
+                    && horizon > time
                 {
                     until = until.min(horizon);
-                    self.tombstone_bytes += u64::from(batch.header.size_bytes);
+                    self.tombstone_bytes += u64::from(header.size_bytes);
                 }
             }
         }

@@ -101,19 +101,15 @@ impl Reclaim {
     pub(super) fn before_close(&self) {
         let is_short =
             |usage: Usage| usage.demand.snapshots > 0 && usage.shortfall(&Request::default()) > 0;
-        for dir in self
-            .dirs
-            .online()
-            .filter(|dir| dir.health().space().usage().is_some_and(is_short))
-        {
-            for log in self
-                .registry
-                .logs()
-                .iter()
-                .filter(|log| dir.holds(log) && log.slack().snapshots > 0)
-            {
-                // The close reports a lasting failure.
-                let _ = self.drop_snapshots(log);
+        for dir in self.dirs.online() {
+            if !dir.health().space().usage().is_some_and(is_short) {
+                continue;
+            }
+            for log in &self.registry.logs() {
+                if dir.holds(log) && log.slack().snapshots > 0 {
+                    // The close reports a lasting failure.
+                    let _ = self.drop_snapshots(log);
+                }
             }
         }
         for dir in self.dirs.online() {
@@ -164,7 +160,7 @@ impl Reclaim {
             }
         }
         // Somebody else may have deleted some.
-        if let Some(dir) = call.dir().filter(|_| has_removed) {
+        if has_removed && let Some(dir) = call.dir() {
             dir.health().space().forget_missing(fs, key_index::DIR);
         }
     }
@@ -183,23 +179,24 @@ impl Reclaim {
         while !call.is_met() {
             self.context.check_writable()?;
             call.dir().map_or(Ok(()), |dir| dir.health().check())?;
-            let (mut logs, mut futures) = (self.registry.logs(), self.registry.futures());
+            let mut logs = self.registry.logs();
+            let mut futures = self.registry.futures();
             logs.retain(|log| call.covers(log));
             futures.retain(|future| !call.has_tried_futures && call.covers(future));
-            let Some((state, usage)) = self.survey_all(&logs, !futures.is_empty(), call, memory)
+            let Some((mut state, usage)) =
+                self.survey_all(&logs, !futures.is_empty(), call, memory)
             else {
                 break;
             };
             let rewrite = call
                 .dir()
                 .and_then(|dir| self.cleaning.rewrite_in(dir.path()));
-            let state = State {
-                is_rewriting: rewrite.is_some(),
-                ..state
-            };
+            state.is_rewriting = rewrite.is_some();
             let plan = match usage {
                 Some(usage) => {
-                    if let Some(dir) = call.dir().filter(|_| usage.budget.bound == Bound::Limit) {
+                    if let Some(dir) = call.dir()
+                        && usage.budget.bound == Bound::Limit
+                    {
                         set_segment_sizes(dir, usage.budget, &logs, memory);
                     }
                     plan::at_limit(&state, usage, &call.need.request)
@@ -209,13 +206,14 @@ impl Reclaim {
             match plan {
                 Plan::Run(steps) => self.take_steps(steps, &logs, &state, call, memory)?,
                 Plan::DropFuture => {
-                    call.has_tried_futures =
-                        !futures.iter().any(|future| self.remove_future(future));
-                    call.has_acted |= !call.has_tried_futures;
+                    let has_removed = futures.iter().any(|future| self.remove_future(future));
+                    call.has_tried_futures = !has_removed;
+                    call.has_acted |= has_removed;
                 }
                 Plan::ShrinkJournal(len) => {
-                    call.dir()
-                        .map_or(Ok(()), |dir| dir.health().journal().shrink(len))?;
+                    if let Some(dir) = call.dir() {
+                        dir.health().journal().shrink(len)?;
+                    }
                     call.has_acted = true;
                 }
                 Plan::Wait => {
@@ -223,14 +221,8 @@ impl Reclaim {
                     let is_busy = |log: &TopicPartition| {
                         self.cleaning.availability(log) == Availability::Busy
                     };
-                    return Ok(Verdict::Wait(
-                        state
-                            .logs
-                            .into_iter()
-                            .map(|log| log.partition)
-                            .filter(is_busy)
-                            .collect(),
-                    ));
+                    let partitions = state.logs.into_iter().map(|log| log.partition);
+                    return Ok(Verdict::Wait(partitions.filter(is_busy).collect()));
                 }
                 Plan::Lend(loan) => {
                     return Ok(Verdict::Retry(call.need.request.rank.with_loan(loan)));
@@ -262,11 +254,9 @@ impl Reclaim {
         memory: &mut Memory,
     ) -> Option<(State, Option<Usage>)> {
         call.budget = call.usage().map(|usage| usage.budget);
+        let states = logs.iter().map(|log| self.survey(log, call, memory));
         let state = State {
-            logs: logs
-                .iter()
-                .map(|log| self.survey(log, call, memory))
-                .collect(),
+            logs: states.collect(),
             has_future,
             is_rewriting: false,
             journal_bytes: call.dir().map_or(0, |dir| dir.health().journal().len()),
@@ -285,40 +275,32 @@ impl Reclaim {
             self.note_failure(log, error, call);
         }
         let mut state = survey.state;
-        if let Some(budget) = call.budget.filter(|_| !call.may_split) {
+        if !call.may_split
+            && let Some(budget) = call.budget
+        {
             state.forbid_splits_up_to(budget.segment_bytes());
         }
         if log.config().rules.deletes_when_consumed {
-            let garbage = state
-                .sparse
-                .iter()
-                .map(|sparse| sparse.finished + sparse.spent);
+            let garbage = state.sparse.iter().map(|one| one.finished + one.spent);
+            let is_measured = state.below(state.spent_below).is_empty();
             let progress = Progress {
                 spent_below: state.spent_below,
-                garbage_bytes: state
-                    .below(state.spent_below)
-                    .is_empty()
-                    .then(|| garbage.sum()),
+                garbage_bytes: is_measured.then(|| garbage.sum()),
                 end: log.end_offset(),
             };
-            state.idle_ms = Some(
-                memory
-                    .of(log)
-                    .note_progress(progress, self.context.clock().monotonic()),
-            );
+            let known = memory.of(log);
+            state.idle_ms = Some(known.note_progress(progress, self.context.clock().monotonic()));
         }
-        let failure = call
-            .failures
-            .get(partition)
-            .inspect(|error| state.keeper = Keeper::Failure(error.to_string()));
+        let failure = call.failures.get(partition);
+        if let Some(error) = failure {
+            state.keeper = Keeper::Failure(error.to_string());
+        }
+        let idle_steps = call.idle_steps.get(partition).copied().unwrap_or(0);
         // On a full disk a write fails at once, and two moves must not wait for each other.
         let cannot_wait =
             || matches!(call.shortage, Shortage::Disk) || self.cleaning.is_held_by_caller();
         if failure.is_some()
-            || call
-                .idle_steps
-                .get(partition)
-                .is_some_and(|count| *count >= IDLE_STEPS_MAX)
+            || idle_steps >= IDLE_STEPS_MAX
             || state.availability == Availability::Busy && cannot_wait()
         {
             state.availability = Availability::Paused;
@@ -334,10 +316,11 @@ impl Reclaim {
         call: &Call<'_>,
         memory: &mut Memory,
     ) -> Result<()> {
-        let (config, broker, partition) =
-            (log.config(), &self.topics.config().broker, log.partition());
-        let is_own = call.counts_only_records();
-        if !is_own {
+        let config = log.config();
+        let broker = &self.topics.config().broker;
+        let partition = log.partition();
+        let is_log_limit = call.counts_only_records();
+        if !is_log_limit {
             survey.state.slack = log.slack();
         }
         if let Some(why) = config.forbids_deletion() {
@@ -347,7 +330,8 @@ impl Reclaim {
         if call.need.spared == Some(&partition.topic) {
             return Ok(());
         }
-        let has_limit = is_own || log.budget().is_some() || config.rules.frees_space_on_full_disk;
+        let has_limit =
+            is_log_limit || log.budget().is_some() || config.rules.frees_space_on_full_disk;
         if has_limit || self.on_roll.follows_rule_of(log) {
             survey.find_expired()?;
         }
@@ -416,15 +400,8 @@ impl Reclaim {
                     }
                 }
                 Ok(false) => *call.idle_steps.entry(log.partition().clone()).or_default() += 1,
-                // The next plan waits for the other thread.
-                Err(e)
-                    if matches!(
-                        e.kind(),
-                        ErrorKind::Busy | ErrorKind::CleanPaused | ErrorKind::CleanAborted
-                    ) =>
-                {
-                    break;
-                }
+                // Another thread has the log, and the next plan waits for it.
+                Err(e) if is_log_taken(&e) => break,
                 Err(e) if e.lacks_space() && call.may_do_without(step, &state.logs[at]) => {
                     call.may_split = false;
                     break;
@@ -459,19 +436,21 @@ impl Reclaim {
     }
 }
 
+fn is_log_taken(error: &Error) -> bool {
+    use ErrorKind::{Busy, CleanAborted, CleanPaused};
+    matches!(error.kind(), Busy | CleanPaused | CleanAborted)
+}
+
 fn set_segment_sizes(dir: &LogDir, budget: Budget, logs: &[Arc<Log>], memory: &mut Memory) {
     let active = logs
         .iter()
         .filter(|log| memory.is_active(log, budget.limit) && !log.config().cleanup_policy.compact)
         .count();
-    for deletes in [false, true]
-        .into_iter()
-        .filter(|deletes| *deletes || memory.has_split_spent)
-    {
-        dir.health()
-            .space()
-            .set_roll_bytes(deletes, plan::segment_bytes(budget, active as u64, deletes));
+    let space = dir.health().space();
+    if memory.has_split_spent {
+        space.set_roll_bytes(false, plan::segment_bytes(budget, active as u64, false));
     }
+    space.set_roll_bytes(true, plan::segment_bytes(budget, active as u64, true));
 }
 
 impl FreeSpace for Reclaim {
@@ -485,13 +464,10 @@ impl FreeSpace for Reclaim {
             return Err(error);
         }
         let shortage = self.shortage(&error, &need);
-        if let Shortage::Limit(dir) = shortage
-            && need.log.is_none()
-            && need.request == Request::default()
-        {
-            need.request = dir.health().space().new_log();
-        }
         if let Shortage::Limit(dir) = shortage {
+            if need.log.is_none() && need.request == Request::default() {
+                need.request = dir.health().space().new_log();
+            }
             tombstones::check_for_deleted_value(dir, &self.registry, need.tombstones);
         }
         self.run(error, Call::new(shortage, need))
@@ -511,7 +487,8 @@ impl Reclaim {
 
     /// Returns the rank for the next attempt of a change that has failed with `error`, or the final error.
     fn run(&self, error: Error, mut call: Call<'_>) -> Result<Rank> {
-        let (shortage, need, spaces) = (call.shortage, call.need, self.context.shared().spaces());
+        let (shortage, need) = (call.shortage, call.need);
+        let spaces = self.context.shared().spaces();
         loop {
             let verdict = {
                 let (memory, _muted) = (&mut *self.memory.lock(), Waiters::mute());

@@ -149,9 +149,8 @@ impl LogState {
 
     /// The segments that end at or below `offset`.
     pub(super) fn below(&self, offset: Offset) -> &[SegmentState] {
-        &self.segments[..self
-            .segments
-            .partition_point(|segment| segment.end <= offset)]
+        let count = self.segments.partition_point(|one| one.end <= offset);
+        &self.segments[..count]
     }
 }
 

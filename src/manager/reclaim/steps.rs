@@ -9,7 +9,7 @@ use super::state::LogState;
 use super::survey::Survey;
 use super::tombstones;
 use crate::cleaner::filter::Fate;
-use crate::cleaner::stats::{Cleaned, Stats};
+use crate::cleaner::stats::Stats;
 use crate::error::Result;
 use crate::format::batch::HEADER_BYTES;
 use crate::format::offset_commit::OFFSETS_TOPIC;
@@ -39,9 +39,7 @@ impl Reclaim {
             memory.of(log).note_live(base, position, log.now());
             return Ok(true);
         }
-        let Some(work) = self.cleaning.begin(log.partition())? else {
-            return Err(self.cleaning.not_free(log.partition()));
-        };
+        let work = self.cleaning.begin_or_fail(log.partition())?;
         log.check_open()?;
         log.resume()?;
         if log.truncation_count() != seen.truncations {
@@ -65,10 +63,10 @@ impl Reclaim {
                         .floor(base)
                         .map_or(0, |segment| segment.size_bytes())
                 };
-                let (before, health) = (bytes(), log.dir_health());
-                if log
-                    .budget()
-                    .is_some_and(|budget| before > budget.segment_bytes())
+                let before = bytes();
+                let health = log.dir_health();
+                if let Some(budget) = log.budget()
+                    && before > budget.segment_bytes()
                 {
                     // Each refused write would otherwise copy until the disk is full.
                     health.space().probe_disk(before)?;
@@ -109,10 +107,8 @@ impl Reclaim {
         log.spilling(|| {
             let base = log.sync_closed_segments()?;
             // A recovery from an older checkpoint would forget the producers whose batches are deleted.
-            if let Some(dir) = self
-                .dirs
-                .of(log)
-                .filter(|_| !log.producers_after(None, 1).is_empty())
+            if let Some(dir) = self.dirs.of(log)
+                && !log.producers_after(None, 1).is_empty()
             {
                 let _no_swap = self.registry.block_swaps();
                 self.context.check_open()?;
@@ -126,43 +122,45 @@ impl Reclaim {
     }
 
     fn compact(&self, log: &Arc<Log>, roll_bytes: u64, memory: &mut LogMemory) -> Result<()> {
-        let time = log.now();
+        let started_at = log.now();
         let (_, end) = Survey::new(log, Availability::Free).cleanable_end()?;
-        let rolls = end > log.ends().0.segment_base
-            && (memory.has_shrunk() || self.is_worth_rolling(log, roll_bytes)?);
-        let (count, first_dirty) = (log.segments().len(), self.dirs.cleaner_offset(log)?);
-        let mut cleaned =
-            self.compaction
-                .compact(log, if rolls { Roll::First } else { Roll::Leave }, None)?;
-        let closed = end.min(log.ends().0.segment_base);
-        // The list of segments must not outlive this, or the pass could not free their space.
-        let last_base = (log.segments().iter())
-            .rfind(|segment| segment.base_offset() < closed && segment.size_bytes() > 0)
-            .map(|last| last.base_offset());
-        if let Some(base) = last_base.filter(|_| cleaned.is_none()) {
-            // The cleaner skips a log without new records, although its tombstones may have expired.
-            cleaned =
-                self.compaction
-                    .compact(log, Roll::Leave, Some(base.max(log.start_offset())))?;
+        let is_active_cleanable = end > log.ends().0.segment_base;
+        let mut roll = Roll::Leave;
+        if is_active_cleanable && (memory.has_shrunk() || self.is_worth_rolling(log, roll_bytes)?) {
+            roll = Roll::First;
         }
-        let (read, written) = cleaned.as_ref().map_or((0, 0), |done| {
-            (done.stats.read_bytes, done.stats.written_bytes)
-        });
+        let segments_before = log.segments().len();
+        let first_dirty = self.dirs.cleaner_offset(log)?;
+        let mut cleaned = self.compaction.compact(log, roll, None)?;
+        let closed_end = end.min(log.ends().0.segment_base);
+        // The list of segments must not outlive this statement, or the pass could not free their space.
+        let last_base = (log.segments().iter())
+            .rfind(|segment| segment.base_offset() < closed_end && segment.size_bytes() > 0)
+            .map(|last| last.base_offset());
+        if cleaned.is_none()
+            && let Some(base) = last_base
+        {
+            // The cleaner skips a log without new records, although its tombstones may have expired.
+            let dirty_from = base.max(log.start_offset());
+            cleaned = self
+                .compaction
+                .compact(log, Roll::Leave, Some(dirty_from))?;
+        }
+        let stats = cleaned.as_ref().map(|pass| pass.stats).unwrap_or_default();
         let segments = log.segments();
-        let clean = segments
-            .iter()
-            .filter(|segment| segment.base_offset() < end);
-        memory.note_pass(
-            clean.map(|segment| segment.size_bytes()).sum(),
-            read > written + 4 * roll_bytes,
-        );
+        let clean = segments.iter().filter(|one| one.base_offset() < end);
+        let clean_bytes = clean.map(|segment| segment.size_bytes()).sum();
+        let has_shrunk = stats.read_bytes > stats.written_bytes + 4 * roll_bytes;
+        memory.note_pass(clean_bytes, has_shrunk);
         // The offset map was full, or tombstones have just got a delete horizon, which may have passed already.
-        let is_unfinished = cleaned.is_some_and(|done| {
-            Some(done.end) > first_dirty
-                && (done.end < closed || done.stats.records(Fate::KeepTombstone) > 0)
+        let needs_another_pass = cleaned.is_some_and(|pass| {
+            let has_advanced = Some(pass.end) > first_dirty;
+            has_advanced && (pass.end < closed_end || stats.records(Fate::KeepTombstone) > 0)
         });
-        if read == written && segments.len() >= count && !is_unfinished {
-            memory.settle(log, end, time)?;
+        let has_changed =
+            stats.read_bytes != stats.written_bytes || segments.len() < segments_before;
+        if !has_changed && !needs_another_pass {
+            memory.settle(log, end, started_at)?;
         }
         self.remove_emptied(log)
     }
@@ -191,20 +189,22 @@ impl Reclaim {
             // The pass merges the two.
             return Ok(true);
         }
-        Ok(self.compaction.preview(log)?.is_some_and(|pass| {
-            let stats = pass.stats;
-            // The files of the roll are deleted again with the last tombstone.
-            let is_emptied = log.config().delete_retention_ms == 0
-                && stats.kept_records() == stats.records(Fate::KeepTombstone);
-            // The estimate takes a tombstone to be as large as a value, which would make each few of them pay for a roll.
-            let is_paid = || {
-                let active = tombstones::bytes_from(log, log.ends().0.segment_base);
-                stats.read_bytes + active.unwrap_or(0) >= stats.written_bytes + roll_bytes
-            };
-            frees(&stats, roll_bytes) && is_paid()
-                || is_emptied
-                || pass.end < log.ends().0.segment_base
-        }))
+        let Some(pass) = self.compaction.preview(log)? else {
+            return Ok(false);
+        };
+        let stats = pass.stats;
+        // If only tombstones remain, the files of the roll are deleted again with the last of them.
+        let is_emptied = log.config().delete_retention_ms == 0
+            && stats.kept_records() == stats.records(Fate::KeepTombstone);
+        if frees(&stats, roll_bytes) {
+            // That estimate takes a tombstone to be as large as a value, so a few would justify a roll. Check their real size.
+            let tombstones = tombstones::bytes_from(log, log.ends().0.segment_base).unwrap_or(0);
+            if stats.read_bytes + tombstones >= stats.written_bytes + roll_bytes {
+                return Ok(true);
+            }
+        }
+        // A pass that ends before the active segment says nothing about it.
+        Ok(is_emptied || pass.end < log.ends().0.segment_base)
     }
 
     /// Whether compacting the start of a segment would free what its split takes. Splits of many logs that have only live records
@@ -220,12 +220,13 @@ impl Reclaim {
         let rolls = 1 + u64::from(base == log.ends().0.segment_base);
         // The tombstones of the earlier segments expire without the split too.
         let cost = rolls * roll_bytes + memory.tombstone_bytes();
-        // A pass that has filled its offset map has not seen all.
-        let gains = |(pass, end): (Cleaned, Offset)| frees(&pass.stats, cost) || pass.end < end;
         match self.compaction.preview_split(log, base, position) {
-            // The split notes that for the next plan.
+            // A pass that has filled its offset map has not seen all records.
+            Ok(Some((pass, end))) => Ok(frees(&pass.stats, cost) || pass.end < end),
+            Ok(None) => Ok(false),
+            // The split records the corruption for the next plan.
             Err(e) if e.is_corrupt_data() => Ok(true),
-            pass => Ok(pass?.is_some_and(gains)),
+            Err(e) => Err(e),
         }
     }
 

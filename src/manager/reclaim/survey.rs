@@ -25,9 +25,11 @@ pub(super) struct Survey<'a> {
 impl<'a> Survey<'a> {
     /// Starts with a log that can free nothing.
     pub(super) fn new(log: &'a Log, availability: Availability) -> Self {
-        let (truncations, config, group) =
-            (log.truncation_count(), log.config(), log.holding_group());
-        let (segments, end) = (log.segments(), log.end_offset());
+        let truncations = log.truncation_count();
+        let config = log.config();
+        let group = log.holding_group();
+        let segments = log.segments();
+        let end = log.end_offset();
         let states =
             with_limits(segments.as_slice(), Offset::MAX).map(|(segment, next)| SegmentState {
                 base: segment.base_offset(),
@@ -82,20 +84,18 @@ impl<'a> Survey<'a> {
     }
 
     pub(super) fn find_expired(&mut self) -> Result<()> {
-        self.state.has_expired = self.config.deletion.is_managed
-            && self
-                .log
-                .expired_under(&self.config.in_background())?
-                .segments
-                > 0;
+        self.state.has_expired = self.config.deletion.is_managed && {
+            let config = self.config.in_background();
+            self.log.expired_under(&config)?.segments > 0
+        };
         Ok(())
     }
 
     pub(super) fn find_spent(&mut self) {
-        let consumed = self
-            .hold
-            .filter(|_| self.deletes())
-            .unwrap_or(self.log.start_offset());
+        let consumed = match self.hold {
+            Some(position) if self.deletes() => position,
+            _ => self.log.start_offset(),
+        };
         self.state.spent_below = consumed.min(self.log.high_watermark());
     }
 
@@ -110,13 +110,8 @@ impl<'a> Survey<'a> {
         }
         self.state.spent_bytes = self.spent_bytes()?;
         let mut left = self.state.bytes();
-        for (nth, (state, segment)) in self
-            .state
-            .segments
-            .iter_mut()
-            .zip(self.segments.iter())
-            .enumerate()
-        {
+        let states = self.state.segments.iter_mut();
+        for (nth, (state, segment)) in states.zip(self.segments.iter()).enumerate() {
             let is_large = state.bytes > budget.segment_bytes();
             let is_candidate = is_large
                 || nth == 0 && self.state.spent_bytes > 0
@@ -132,10 +127,8 @@ impl<'a> Survey<'a> {
                 } else {
                     None
                 };
-                state.times = (
-                    first.filter(|first| first.is_some()).unwrap_or(last).0,
-                    last.0,
-                );
+                let first = first.filter(|first| first.is_some()).unwrap_or(last);
+                state.times = (first.0, last.0);
             }
         }
         Ok(())
@@ -144,91 +137,77 @@ impl<'a> Survey<'a> {
     /// The first offset with a timestamp of the last `ms`.
     fn first_younger(&self, ms: i64) -> Result<Option<Offset>> {
         let since = TimestampMs(self.log.now().0.saturating_sub(ms).max(0));
-        Ok(
-            unless_corrupt(self.log.offset_for_timestamp(TimeTarget::At(since)))?
-                .map(|found| found.offset),
-        )
+        let found = unless_corrupt(self.log.offset_for_timestamp(TimeTarget::At(since)))?;
+        Ok(found.map(|found| found.offset))
     }
 
     /// The position of `offset` in the segment at `base`, or 0 if it is not inside.
     fn position(&self, base: Offset, offset: Offset) -> Result<u64> {
-        match self
-            .segments
-            .floor(offset)
-            .filter(|found| found.base_offset() == base && base < offset)
-        {
-            Some(segment) => {
+        match self.segments.floor(offset) {
+            Some(segment) if segment.base_offset() == base && base < offset => {
                 Ok(unless_corrupt(segment.position_of(offset, segment.size_bytes()))?.unwrap_or(0))
             }
-            None => Ok(0),
+            _ => Ok(0),
         }
     }
 
     fn spent_bytes(&self) -> Result<u64> {
-        let Some(first) = self
-            .state
-            .segments
-            .first()
-            .filter(|first| first.end > self.state.spent_below)
-        else {
-            return Ok(0);
+        let first = match self.state.segments.first() {
+            Some(first) if first.end > self.state.spent_below => first,
+            _ => return Ok(0),
         };
-        let (mut below, mut surplus) = (self.state.spent_below, 0);
+        let mut below = self.state.spent_below;
+        let mut surplus = 0;
         if self.deletes() && first.end <= self.log.high_watermark() {
             let rules = &self.config.deletion;
-            if let Some(ms) = self.config.retention_ms.filter(|_| {
-                rules.age.is_none() && (self.hold.is_none() || self.config.rules.has_strict_max_age)
-            }) {
+            let may_expire = self.hold.is_none() || self.config.rules.has_strict_max_age;
+            if let Some(ms) = self.config.retention_ms
+                && rules.age.is_none()
+                && may_expire
+            {
                 let young = self.first_younger(ms)?.unwrap_or(Offset::MAX);
                 let kept_from = young.min(self.log.first_dead_job());
                 if kept_from < first.end {
                     below = below.max(kept_from);
                 }
             }
-            let kept = self
-                .config
-                .retention_bytes
-                .filter(|_| rules.size.is_none() && self.config.on_full != Some(OnFull::Refuse));
-            surplus = kept.map_or(0, |kept| self.state.bytes().saturating_sub(kept));
+            if let Some(limit) = self.config.retention_bytes
+                && rules.size.is_none()
+                && self.config.on_full != Some(OnFull::Refuse)
+            {
+                surplus = self.state.bytes().saturating_sub(limit);
+            }
         }
-        Ok(self
-            .position(first.base, below)?
-            .max(if surplus < first.bytes { surplus } else { 0 }))
+        let partial_surplus = if surplus < first.bytes { surplus } else { 0 };
+        Ok(self.position(first.base, below)?.max(partial_surplus))
     }
 
     /// The offset from which compaction must leave the records alone, and the same at a segment boundary or the log end.
     pub(super) fn cleanable_end(&mut self) -> Result<(Offset, Offset)> {
         let (end, watermarks) = self.log.ends();
-        let (stable, lag_ms) = (
-            watermarks.last_stable_offset(),
-            self.config.min_compaction_lag_ms,
-        );
-        let mut bound = self
-            .hold
-            .unwrap_or(end.offset)
-            .min(watermarks.high_watermark);
+        let stable = watermarks.last_stable_offset();
+        let lag_ms = self.config.min_compaction_lag_ms;
+        let consumed = self.hold.unwrap_or(end.offset);
+        let mut bound = consumed.min(watermarks.high_watermark);
         if stable < bound {
             (bound, self.state.keeper) = (stable, Keeper::Transaction(stable));
         }
         if lag_ms > 0
-            && let Some(young) = self
-                .first_younger(lag_ms - 1)?
-                .filter(|young| *young < bound)
+            && let Some(young) = self.first_younger(lag_ms - 1)?
+            && young < bound
         {
             (bound, self.state.keeper) = (young, Keeper::Lag(lag_ms));
         }
-        let inside = self.segments.floor(bound).filter(|_| bound < end.offset);
-        Ok((bound, inside.map_or(bound, |segment| segment.base_offset())))
+        match self.segments.floor(bound) {
+            Some(segment) if bound < end.offset => Ok((bound, segment.base_offset())),
+            _ => Ok((bound, bound)),
+        }
     }
 
     pub(super) fn find_table(&mut self, memory: &LogMemory) -> Result<()> {
         let (bound, end) = self.cleanable_end()?;
-        let cleanable: u64 = self
-            .state
-            .below(end)
-            .iter()
-            .map(|segment| segment.bytes)
-            .sum();
+        let segments = self.state.below(end);
+        let cleanable: u64 = segments.iter().map(|segment| segment.bytes).sum();
         let held = self.position(end, bound)?;
         if cleanable > self.state.bytes() / 2
             && !self.config.cleanup_policy.delete
@@ -284,11 +263,8 @@ fn keeper_of_latest(log: &Log) -> Keeper {
 
 /// Corruption only rules out a split. The segment can still be deleted.
 fn unless_corrupt<T>(found: Result<Option<T>>) -> Result<Option<T>> {
-    found.or_else(|e| {
-        if e.is_corrupt_data() {
-            Ok(None)
-        } else {
-            Err(e)
-        }
-    })
+    match found {
+        Err(e) if e.is_corrupt_data() => Ok(None),
+        found => found,
+    }
 }

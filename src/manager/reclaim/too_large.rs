@@ -17,9 +17,9 @@ pub(super) fn check(dir: &LogDir, state: &State, need: &Need<'_>) -> Result<()> 
     let space = dir.health().space();
     let is_write = need.request.margin == 0 && need.log.is_some_and(|log| dir.holds(log));
     // For a small write the other files are at fault, and the refusal names them.
-    let is_large = |budget: &Budget| need.request.bytes > budget.segment_bytes();
-    let Some(budget) = space.budget().filter(is_large).filter(|_| is_write) else {
-        return Ok(());
+    let budget = match space.budget() {
+        Some(budget) if is_write && need.request.bytes > budget.segment_bytes() => budget,
+        _ => return Ok(()),
     };
     let path_of = |log: &LogState| dir.partition_path(&log.partition);
     let logs: BTreeMap<_, _> = state.logs.iter().map(|log| (path_of(log), log)).collect();
@@ -33,10 +33,8 @@ pub(super) fn check(dir: &LogDir, state: &State, need: &Need<'_>) -> Result<()> 
         }
     };
     let request = need.request.with_reused();
-    match space
-        .usage_within(lasting)
-        .map_or(0, |usage| usage.shortfall(&request))
-    {
+    let emptied = space.usage_within(lasting);
+    match emptied.map_or(0, |usage| usage.shortfall(&request)) {
         0 => Ok(()),
         lacking => Err(space.too_large(&request, lacking)),
     }

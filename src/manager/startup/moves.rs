@@ -131,11 +131,8 @@ impl Plan<'_> {
             Decision::Cancel => {}
             Decision::Replace { old, newer } => {
                 let text = self.remove_old(intent, dir, old, newer)?;
-                report.add(
-                    FindingKind::Repaired,
-                    (dir.path(), Some(&old.partition)),
-                    text,
-                );
+                let subject = (dir.path(), Some(&old.partition));
+                report.add(FindingKind::Repaired, subject, text);
             }
             Decision::Deleted { old, target } => {
                 // The deleted log may have been an earlier one of this name, so the records are kept.
@@ -145,11 +142,8 @@ impl Plan<'_> {
                     target.path().display(),
                     stray.display()
                 );
-                report.add(
-                    FindingKind::Repaired,
-                    (dir.path(), Some(&old.partition)),
-                    text,
-                );
+                let subject = (dir.path(), Some(&old.partition));
+                report.add(FindingKind::Repaired, subject, text);
             }
             Decision::Postpone { old, offline } => {
                 let text = format!(
@@ -158,12 +152,8 @@ impl Plan<'_> {
                     old.partition,
                     offline.path().display()
                 );
-                old.fail(
-                    Error::new(ErrorKind::DirOffline, text),
-                    dir.path(),
-                    registry,
-                    report,
-                );
+                let error = Error::new(ErrorKind::DirOffline, text);
+                old.fail(error, dir.path(), registry, report);
                 intent.keep(&self.deletions);
                 return Ok(());
             }

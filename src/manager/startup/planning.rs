@@ -81,11 +81,8 @@ impl Plan<'_> {
         found.sort();
         for (_, partition, _) in found.iter().filter(|(_, log, _)| !can_name(&log.topic)) {
             let text = "its name has white space, so no checkpoint covers it; rename it, or move it out of the log directory";
-            report.add(
-                FindingKind::Ignored,
-                (dir.path(), Some(partition)),
-                text.to_owned(),
-            );
+            let subject = (dir.path(), Some(partition));
+            report.add(FindingKind::Ignored, subject, text.to_owned());
         }
         if entries.iter().any(|entry| entry.name == journal::FILE) {
             let policy = Policy::of_journal(&options.config.broker);
@@ -187,10 +184,8 @@ pub(super) fn read_topics(
                 unmanaged.push((job, text));
             } else if !has_listed_brokers {
                 has_listed_brokers = true;
-                unmanaged.push((
-                    job,
-                    format!("{text}; the same holds for the broker's other partitions"),
-                ));
+                let text = format!("{text}; the same holds for the broker's other partitions");
+                unmanaged.push((job, text));
             }
         }
         report_some(unmanaged.into_iter(), report);

@@ -42,13 +42,9 @@ impl Plan<'_> {
                 let removed = delete_path(dir.path(), &job.partition)?;
                 dir.rename(&job.path, &removed)?;
                 self.deletions.schedule(dir, removed, Weak::new());
-                let text =
-                    "deleted a second offsets log, which only repeated the group files".to_owned();
-                report.add(
-                    FindingKind::Repaired,
-                    log_in(&job.path, &job.partition),
-                    text,
-                );
+                let text = "deleted a second offsets log, which only repeated the group files";
+                let subject = log_in(&job.path, &job.partition);
+                report.add(FindingKind::Repaired, subject, text.to_owned());
             }
         }
         Ok(())

@@ -78,12 +78,10 @@ impl BrokerView {
         };
         let any_holds = |name: &str| dirs.iter().any(|dir| is_there(&dir.join(name)));
         let is_formatted = any_holds(meta_properties::FILE);
-        let first = config
-            .log_dirs
-            .iter()
-            .flatten()
-            .take(1)
-            .filter(|_| is_formatted);
+        let mut first = None;
+        if is_formatted {
+            first = config.log_dirs.iter().flatten().next();
+        }
         let homes = config.metadata_log_dir.iter().chain(dirs).chain(first);
         let found = homes
             .map(|dir| dir.join(format!("{CLUSTER_METADATA_TOPIC}-0")))

@@ -149,12 +149,8 @@ fn for_each_batch(
     mut visit: impl FnMut(&Batch<'_>) -> Result<()>,
 ) -> Result<()> {
     let file = fs.open(path, OpenMode::Read)?;
-    let mut reader = BatchReader::of_file(
-        &file,
-        file.len()?,
-        Offset::ZERO..Offset::MAX,
-        Consumer::Inspection,
-    );
+    let offsets = Offset::ZERO..Offset::MAX;
+    let mut reader = BatchReader::of_file(&file, file.len()?, offsets, Consumer::Inspection);
     let (position, what) = loop {
         match reader.step()? {
             Step::Batch(batch) if batch.header.size_bytes as usize > BATCH_BYTES_MAX => {

@@ -256,9 +256,9 @@ impl Topics {
 
     /// Brings the log's `klog.properties` up to date.
     fn store_settings(&self, topics: &mut StoredTopics, log: &Log) -> Result<()> {
-        let update = topics.take_update(log.partition());
-        let Some(content) = update.filter(|_| self.context.access() == Access::Own) else {
-            return Ok(());
+        let content = match topics.take_update(log.partition()) {
+            Some(content) if self.context.access() == Access::Own => content,
+            _ => return Ok(()),
         };
         if let Some(future) = self.registry.future(log.partition()) {
             // A failure here fails the move, at the copy's next flush.
@@ -293,12 +293,9 @@ impl Topics {
         let Some(passed) = passed.retention_groups() else {
             return;
         };
-        for group in log
-            .config()
-            .retention_groups
-            .iter()
-            .filter(|group| !passed.contains(group))
-        {
+        let log_config = log.config();
+        let groups = log_config.retention_groups.iter();
+        for group in groups.filter(|group| !passed.contains(group)) {
             let text = format!(
                 "group {group} stays in klog.retention.groups, although the passed list omits it; add it to that list, \
                  or release its records by altering the topic's configuration (`klog config --set`)"

@@ -86,9 +86,8 @@ impl Topics {
         }
         self.reconfigure_topic(topic, |topics, logs| {
             let after = self.config().with_topic(topic, overrides)?;
-            if let Some(known) = topics
-                .get_mut(topic)
-                .filter(|_| after.purpose() == Purpose::Program)
+            if after.purpose() == Purpose::Program
+                && let Some(known) = topics.get_mut(topic)
             {
                 let settings = known.replaced(overrides, &after);
                 self.restate(topics, logs, topic, settings)?;

@@ -156,14 +156,14 @@ impl Topic {
 
     /// Fails if a partition's file must not be overwritten: it is from a later release, or could not be read.
     pub(super) fn check_replaceable(&self) -> Result<()> {
-        self.members
-            .values()
-            .try_for_each(|member| match &member.file {
-                FileState::Unreadable(e) if e.kind() != ErrorKind::CorruptState => {
-                    Err((**e).clone())
-                }
-                _ => Ok(()),
-            })
+        for member in self.members.values() {
+            if let FileState::Unreadable(e) = &member.file
+                && e.kind() != ErrorKind::CorruptState
+            {
+                return Err((**e).clone());
+            }
+        }
+        Ok(())
     }
 }
 
@@ -267,11 +267,8 @@ impl StoredTopics {
     ) -> Result<Vec<u8>> {
         let log_id = Some(Uuid::random()?);
         let topic = self.by_name.entry(partition.topic.to_string()).or_default();
-        let declared = topic
-            .stored
-            .as_ref()
-            .and_then(|stored| stored.settings.declared);
-        if let Some(count) = declared.map(|declared| declared.partitions)
+        if let Some(stored) = &topic.stored
+            && let Some(count) = stored.settings.declared.map(|declared| declared.partitions)
             && partition.partition.unsigned_abs() >= count
         {
             let text = format!(
@@ -382,16 +379,13 @@ impl StoredTopics {
 
     /// Replaces a topic's stored overrides, in memory, with those that the program passed.
     pub(crate) fn accept_passed(&mut self, name: &str, config: &Resolved) -> Result<()> {
-        match (
-            self.get_mut(name),
-            config.overrides_for(name),
-            config.purpose(),
-        ) {
-            (Some(topic), Some(passed), Purpose::Program) => {
-                topic.restate(topic.replaced(passed, config))
-            }
-            _ => Ok(()),
+        if config.purpose() == Purpose::Program
+            && let Some(topic) = self.get_mut(name)
+            && let Some(passed) = config.overrides_for(name)
+        {
+            topic.restate(topic.replaced(passed, config))?;
         }
+        Ok(())
     }
 
     /// The settings that a topic needs in order to hold `keys` as its manager's. `None` if it has them, if this program has not
@@ -451,13 +445,12 @@ impl StoredTopics {
         config: &Resolved,
     ) -> Arc<LogConfig> {
         let effective = config.effective(&self.facts(partition));
-        match self
-            .get_mut(&partition.topic)
-            .map(|topic| &mut topic.shared)
-        {
-            Some(Some(shared)) if **shared == effective => Arc::clone(shared),
-            Some(shared) => Arc::clone(shared.insert(Arc::new(effective))),
-            None => Arc::new(effective),
+        let Some(topic) = self.get_mut(&partition.topic) else {
+            return Arc::new(effective);
+        };
+        match &mut topic.shared {
+            Some(shared) if **shared == effective => Arc::clone(shared),
+            shared => Arc::clone(shared.insert(Arc::new(effective))),
         }
     }
 

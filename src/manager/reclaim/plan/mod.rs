@@ -112,10 +112,8 @@ pub(super) fn segment_bytes(budget: Budget, active: u64, deletes: bool) -> u64 {
 /// The steps that need no space and lose nothing that a reader may still want.
 fn free_of_charge(state: &State, wanted: u64) -> Option<Plan> {
     let each = |step, applies: fn(&LogState) -> bool| {
-        run(state
-            .free()
-            .filter(|(_, log)| applies(log))
-            .map(|(at, _)| (at, step)))
+        let logs = state.free().filter(|(_, log)| applies(log));
+        run(logs.map(|(at, _)| (at, step)))
     };
     each(Step::Expire, |log| log.has_expired)
         .or_else(|| delete_spent(state, wanted))
@@ -131,18 +129,16 @@ fn compact_queue(
 }
 
 fn delete_spent(state: &State, wanted: u64) -> Option<Plan> {
-    let (mut ends, mut freed) = (BTreeMap::new(), 0);
-    let mut all: Vec<_> = state
-        .free()
-        .flat_map(|(at, log)| {
-            log.below(log.spent_below)
-                .iter()
-                .enumerate()
-                .map(move |(nth, segment)| (nth, at, segment))
-        })
-        .collect();
+    let mut all = Vec::new();
+    for (at, log) in state.free() {
+        for (nth, segment) in log.below(log.spent_below).iter().enumerate() {
+            all.push((nth, at, segment));
+        }
+    }
     // An active segment frees the least, because its log needs another.
     all.sort_by_key(|(nth, _, segment)| (segment.is_active, *nth, Reverse(segment.bytes)));
+    let mut ends = BTreeMap::new();
+    let mut freed = 0;
     for (_, at, segment) in all {
         if freed >= wanted {
             break;
@@ -230,12 +226,18 @@ impl Planner<'_> {
 
     /// Old data has taken the reserve, so each write would otherwise rewrite a segment for the little that the last one has freed.
     fn lend_to_crowded(&self) -> Option<Plan> {
-        self.lend().filter(|_| self.may_borrow_all())
+        if !self.may_borrow_all() {
+            return None;
+        }
+        self.lend()
     }
 
     /// What finished jobs have freed may be spread over all segments, and the next job needs all of that.
     fn compact_any_queue(&self) -> Option<Plan> {
-        self.compact_thin(0).filter(|_| self.is_urgent())
+        if !self.is_urgent() {
+            return None;
+        }
+        self.compact_thin(0)
     }
 
     /// The same for a log that is not a store's queue.
@@ -245,7 +247,10 @@ impl Planner<'_> {
 
     /// A consumer that writes to a table would otherwise compact it for each record.
     fn lend_for_few_changes(&self) -> Option<Plan> {
-        self.lend().filter(|_| self.has_hardly_changed())
+        if !self.has_hardly_changed() {
+            return None;
+        }
+        self.lend()
     }
 
     /// Each drop costs a checkpoint, so a few snapshots go only to avoid a refusal.
@@ -285,10 +290,8 @@ impl Planner<'_> {
     }
 
     fn waits_for_any(&self, idle_ms: u64) -> bool {
-        self.state
-            .logs
-            .iter()
-            .any(|log| self.waits_for(log, idle_ms))
+        let logs = &self.state.logs;
+        logs.iter().any(|log| self.waits_for(log, idle_ms))
     }
 
     /// Compacts a segment of a queue although that writes more than it frees, if all such segments together free `worthwhile` bytes.
@@ -303,11 +306,8 @@ impl Planner<'_> {
 
     /// The journal has grown for speed while there was space. It keeps enough for a small write, or for this one.
     fn shrink_journal(&self) -> Option<Plan> {
-        let own = if self.request.reused > 0 {
-            self.request.bytes
-        } else {
-            0
-        };
+        let uses_journal = self.request.reused > 0;
+        let own = if uses_journal { self.request.bytes } else { 0 };
         let kept = (own + JOURNAL_BYTES_MIN).next_multiple_of(self.budget.block);
         (self.state.journal_bytes > kept && !self.waits_for_any(QUEUE_IDLE_MS))
             .then_some(Plan::ShrinkJournal(kept))
@@ -316,9 +316,10 @@ impl Planner<'_> {
     fn drop_snapshots(&self, least: u64) -> Option<Plan> {
         let logs = self.state.free().filter(|(_, log)| log.slack.snapshots > 0);
         let total: u64 = logs.clone().map(|(_, log)| log.slack.snapshots).sum();
-        run(logs
-            .filter(|_| total >= least)
-            .map(|(at, _)| (at, Step::DropSnapshots)))
+        if total < least {
+            return None;
+        }
+        run(logs.map(|(at, _)| (at, Step::DropSnapshots)))
     }
 
     /// The compacted logs that have changed since their last pass, with their new and their clean bytes.
@@ -336,9 +337,10 @@ impl Planner<'_> {
             dirty > self.budget.roll_bytes() && dirty >= (clean / 4).min(deletable)
         });
         let total: u64 = grown.clone().map(|(_, dirty, _)| dirty).sum();
-        let (at, ..) = grown
-            .max_by_key(|(_, dirty, _)| *dirty)
-            .filter(|_| total >= self.budget.segment_bytes())?;
+        if total < self.budget.segment_bytes() {
+            return None;
+        }
+        let (at, ..) = grown.max_by_key(|(_, dirty, _)| *dirty)?;
         run([(at, Step::Compact)])
     }
 
@@ -353,10 +355,8 @@ impl Planner<'_> {
             dirty > self.budget.scale() / 32
                 || !self.waits_for_any(((dirty + clean) / 1000).min(TABLE_IDLE_MS_MAX))
         };
-        let (at, ..) = self
-            .changed()
-            .filter(is_worthwhile)
-            .max_by_key(|(_, dirty, _)| *dirty)?;
+        let worthwhile = self.changed().filter(is_worthwhile);
+        let (at, ..) = worthwhile.max_by_key(|(_, dirty, _)| *dirty)?;
         run([(at, Step::Compact)])
     }
 
@@ -372,16 +372,11 @@ impl Planner<'_> {
 
     /// Whether so much is stuck in partly used segments that refusing a write could break the guarantee for half of the limit.
     fn is_sparse(&self) -> bool {
-        let held = |log: &LogState| {
-            log.table
-                .and_then(|table| table.held)
-                .map_or(0, |(_, bytes)| bytes)
-        };
-        let stuck: u64 = self
-            .state
-            .free()
-            .map(|(_, log)| log.spent_bytes.max(held(log)))
-            .sum();
+        let mut stuck = 0;
+        for (_, log) in self.state.free() {
+            let (_, held_bytes) = log.table.and_then(|table| table.held).unwrap_or_default();
+            stuck += log.spent_bytes.max(held_bytes);
+        }
         // The guarantee is for a limit. What a store has of its disk says nothing about how much is live.
         let is_disk = matches!(self.budget.bound, Bound::Disk { .. });
         !is_disk && self.usage.taken.saturating_sub(stuck) <= self.budget.limit / 4 * 3
@@ -396,36 +391,29 @@ impl Planner<'_> {
             let gain = log.spent_bytes.saturating_sub(self.split_cost(first));
             let is_worthwhile = is_sparse && log.spent_bytes >= first.bytes / 16
                 || is_urgent && self.has_room_to_split(first);
-            (gain > 0 && is_worthwhile).then_some((
-                gain,
-                at,
-                Step::Split(first.base, log.spent_bytes),
-            ))
+            let split = Step::Split(first.base, log.spent_bytes);
+            (gain > 0 && is_worthwhile).then_some((gain, at, split))
         });
         let total: u64 = gains.clone().map(|(gain, ..)| gain).sum();
         let tables: u64 = self.changed().map(|(_, dirty, clean)| dirty + clean).sum();
-        let may_suffice = total + tables + self.deletable() + self.oversize() >= self.gap;
-        let (_, at, step) = gains
-            .max_by_key(|(gain, ..)| *gain)
-            .filter(|_| may_suffice)?;
+        if total + tables + self.deletable() + self.oversize() < self.gap {
+            return None;
+        }
+        let (_, at, step) = gains.max_by_key(|(gain, ..)| *gain)?;
         run([(at, step)])
     }
 
     /// Splits off the records of a compacted segment that precede a group's position, a transaction or the compaction lag.
     fn split_held(&self) -> Option<Plan> {
-        let parts = self
-            .state
-            .free()
-            .filter_map(|(at, log)| Some((at, log.table?.held?)));
+        let logs = self.state.free();
+        let parts = logs.filter_map(|(at, log)| Some((at, log.table?.held?)));
         let (at, (base, bytes)) = parts.max_by_key(|(_, (_, bytes))| *bytes)?;
         let cost = 2 * self.budget.roll_bytes();
         // The split may free nothing, so its files must stay out of the headroom.
         let fits = self.usage.taken + cost <= self.usage.ceiling(Rank::Relief { loan: 0 }, 0);
         let is_needed = self.is_sparse() || self.request.rank != Rank::Plain;
-        run(
-            (is_needed && bytes > cost && (fits || bytes >= self.budget.segment_bytes() / 2))
-                .then_some((at, Step::Split(base, bytes))),
-        )
+        let is_worthwhile = bytes > cost && (fits || bytes >= self.budget.segment_bytes() / 2);
+        run((is_needed && is_worthwhile).then_some((at, Step::Split(base, bytes))))
     }
 
     /// At least what deleting a segment frees.
@@ -465,17 +453,16 @@ impl Planner<'_> {
 
     /// The headroom that is no longer needed once the large segments are split.
     fn oversize(&self) -> u64 {
-        let largest = |splits| {
-            let chosen = self
-                .large()
-                .filter(|(_, at, segment)| self.may_split(*at, segment) == splits);
-            self.budget.rewrite_headroom(
-                chosen
-                    .map(|(bytes, ..)| bytes)
-                    .fold(self.request.rewrite, u64::max),
-            )
+        let headroom = |is_splittable| {
+            let mut largest = self.request.rewrite;
+            for (bytes, at, segment) in self.large() {
+                if self.may_split(at, segment) == is_splittable {
+                    largest = largest.max(bytes);
+                }
+            }
+            self.budget.rewrite_headroom(largest)
         };
-        largest(true).saturating_sub(largest(false))
+        headroom(true).saturating_sub(headroom(false))
     }
 
     /// Closes the gap with the oldest records of the deleting topics. Splits come first, so that their failure loses nothing.
@@ -547,18 +534,12 @@ impl Planner<'_> {
         let entry = |at: usize, nth: usize, left: u64| {
             let log = &self.state.logs[at];
             let segment = log.below(log.deletable_below).get(nth)?;
-            let is_divided = self.is_halved(segment, left);
             let (first, last) = segment.times;
-            Some((
-                Reverse(if is_divided {
-                    first.midpoint(last)
-                } else {
-                    last
-                }),
-                left,
-                at,
-                nth,
-            ))
+            let mut time = last;
+            if self.is_halved(segment, left) {
+                time = first.midpoint(last);
+            }
+            Some((Reverse(time), left, at, nth))
         };
         let mut heads: BinaryHeap<_> = self
             .state
@@ -586,11 +567,8 @@ impl Planner<'_> {
     fn lend(&self) -> Option<Plan> {
         let granted = self.request.rank.loan()?;
         let largest = |log: &LogState| {
-            log.segments
-                .iter()
-                .map(|segment| segment.bytes)
-                .max()
-                .unwrap_or(0)
+            let sizes = log.segments.iter().map(|segment| segment.bytes);
+            sizes.max().unwrap_or(0)
         };
         // With few logs, whole segments free enough, and none needs a split.
         let splits = self.state.logs.iter().map(largest).sum::<u64>() > self.budget.limit / 4;
