@@ -307,7 +307,7 @@ impl Manager {
         self.sweep().after(());
         if self.context.check_writable().is_ok() {
             self.context.shared().spaces().refill();
-            // The first call only forgets how large the store has been.
+            // The first call only resets the peak size of the store, so trimming takes two.
             (0..2).for_each(|_| self.context.shared().spaces().trim());
         }
         self.lifecycle.close()
@@ -684,7 +684,7 @@ impl Manager {
     }
 
     /// Opens a cursor at the position of `group`. Reading commits nothing. If retention has deleted the position,
-    /// [`Cursor::skipped`] tells how many offsets the group has lost.
+    /// [`Cursor::skipped`] reports how many offsets the group has lost.
     ///
     /// If compaction has removed a tombstone that the group has not read, one call fails with OFFSET_OUT_OF_RANGE: this one, or a read
     /// of the cursor. The position stays, so the next call continues there.

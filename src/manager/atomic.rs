@@ -85,7 +85,7 @@ impl Manager {
         }
     }
 
-    /// Runs what a stored write has made due. The caller holds no lock of the manager.
+    /// Runs the work that a stored write has made due. The caller holds no lock of the manager.
     fn finish_write(&self, items: &mut [Item]) {
         if items.iter().any(|item| item.commit.is_some()) {
             self.context.shared().spaces().waiters().wake();
@@ -99,7 +99,7 @@ impl Manager {
         }
     }
 
-    /// Returns `error`, unless it is a lack of space that has now been dealt with. Then returns the rank for the next attempt.
+    /// Handles a refused write. Returns the rank for the next attempt, or the error if it is not a lack of space that can be resolved.
     fn free_space_for(
         &self,
         items: &[Item],
@@ -183,7 +183,7 @@ impl Manager {
         }
     }
 
-    /// Does all that needs no lock. `home` is the directory of the earlier items.
+    /// Does the part of the write that needs no lock. `home` is the log directory of the earlier items.
     fn prepare_item<'m>(&'m self, item: &mut Item, home: &mut Option<&'m LogDir>) -> Result<()> {
         if let Some(commit) = &item.commit {
             let consumed = self.dir_of(&commit.log)?;
@@ -241,7 +241,7 @@ impl Manager {
         }
     }
 
-    /// Stores writes together. One that is refused may owe that to the others, so it is then tried alone.
+    /// Stores writes together. A write may be refused only because of the others, so it is then tried alone.
     fn store_group(&self, dir: &LogDir, mut all: Vec<QueuedItems>) {
         let mut alone = Vec::new();
         while all.len() > 1 {
@@ -295,7 +295,7 @@ impl Manager {
     }
 }
 
-/// How many of `all` can be stored together; at least one. No retention runs within a group, so it must be small beside a size limit.
+/// How many of `all` can be stored together; at least one. No retention runs within a group, so it must be small relative to a size limit.
 fn group_len(all: &[QueuedItems]) -> usize {
     let (mut bytes, mut bytes_max) = (0, u64::MAX);
     for (index, queued) in all.iter().enumerate() {

@@ -31,7 +31,7 @@ const WAIT: Duration = Duration::from_millis(100);
 pub(super) enum Availability {
     #[default]
     Free,
-    /// Once another thread has finished.
+    /// Another thread works on the log, so this one can once that has finished.
     Busy,
     /// The program has paused its cleaning, or this thread is working on it.
     Paused,
@@ -250,7 +250,7 @@ impl Cleaning {
         Ok(())
     }
 
-    /// Ends one of the program's pauses. Returns false if it has none: a pause of klog's own is not the program's to end.
+    /// Ends one of the program's pauses. Returns false if it has none, because the program cannot end klog's own pauses.
     pub(super) fn resume_for_program(
         &self,
         partition: &TopicPartition,

@@ -1,4 +1,4 @@
-//! Warns a program whose stated limit cannot hold, or takes its records at once. `obstacles.rs` finds the causes.
+//! Warns a program if a limit that it has set cannot be kept, or deletes its records at once. `obstacles.rs` finds the causes.
 //!
 //! Each cause is reported once for a topic.
 

@@ -1,12 +1,11 @@
 //! All logs of one or several log directories: opening, listing, creating, closing.
 //!
-//! Owns the directories: their locks, clean-shutdown markers, checkpoints and what stands in `meta.properties`. A
-//! directory or a log that cannot be opened is reported and left as it is; everything else is served. What is not Kafka's
-//! is left alone.
+//! The manager owns the directories: their locks, clean-shutdown markers, checkpoints and `meta.properties`. A directory or a log
+//! that cannot be opened is reported and left unchanged; everything else is served. Files that are not Kafka's are left alone.
 //!
-//! Promises: a directory is owned by one manager at a time, in this process and across processes; the clean-shutdown
-//! marker stands only over directories whose every log was closed in order. A manager that only reads owns nothing and writes
-//! nothing. Implements manager.md 1-3 and 10.
+//! Invariants: a directory has one owning manager at a time, in this process and across processes. A directory gets its
+//! clean-shutdown marker only if all its logs were shut down cleanly. A read-only manager owns nothing and writes nothing.
+//! Implements tests/spec/manager.md 1-3 and 10.
 //!
 //! Directories that are marked `-stray` are left as they are.
 //!
@@ -28,7 +27,7 @@
 //! | `retention` | No state. It runs retention, delete-records and truncation, in order with the checkpoints |
 //! | `compaction` | The cleaner's metrics. It chooses the next log |
 //! | `for_store/queues.rs` | What it has measured in the segments of a store's queues. It compacts them |
-//! | `reclaim` | What earlier plans have learned about each log. It frees space for a write that has met a limit or a full disk |
+//! | `reclaim` | What earlier plans have learned about each log. It frees space for a write that has hit a limit or a full disk |
 //! | `lifecycle` | No state of the logs. It creates, deletes, moves, reloads and closes them |
 //!
 //! `startup` loads the directories and builds the registry, and `tasks.rs` runs a *tick*: one run of the periodic tasks that are due.
@@ -118,15 +117,15 @@ pub(crate) use write_queue::{Queued, WriteQueue};
 /// How a manager is opened.
 #[derive(Clone, Debug)]
 pub struct ManagerOptions {
-    /// The log directories. Relative ones count from the working directory at opening.
+    /// The log directories. Relative paths are resolved against the working directory at startup.
     pub dirs: Vec<PathBuf>,
     /// What to do about a directory that does not exist.
     pub missing_dir: MissingDir,
-    /// Whose they are.
+    /// Whether the manager owns the directories or only reads them.
     pub access: Access,
     /// The configuration.
     pub config: Arc<Resolved>,
-    /// The file system that they are on.
+    /// The file system of the directories.
     pub fs: Arc<dyn FileSystem>,
     /// The wall clock.
     pub clock: Arc<dyn Clock>,
@@ -137,22 +136,22 @@ pub struct ManagerOptions {
     pub broker_epoch: i64,
     /// Where the high watermarks of the logs come from.
     pub high_watermarks: HighWatermarks,
-    /// Where another thread can see how far the opening is.
+    /// Lets another thread watch the progress of startup.
     pub progress: Option<Arc<OpenProgress>>,
 }
 
 /// Where the high watermarks of the logs come from (manager.md 7.7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum HighWatermarks {
-    /// Each follows its log's end: there is one replica.
+    /// Each follows its log end offset, because there is only one replica.
     #[default]
     FollowEnd,
-    /// From `replication-offset-checkpoint` at opening; from then on the caller moves them, as a broker does.
+    /// From `replication-offset-checkpoint` at startup. From then on the caller moves them, as a broker does.
     FromCheckpoint,
 }
 
 impl ManagerOptions {
-    /// Directories of the machine's file system, with the machine's clock; they must exist.
+    /// Options for existing directories on the real file system, with the system clock.
     #[must_use]
     pub fn new(dirs: Vec<PathBuf>, config: Arc<Resolved>) -> Self {
         Self {
@@ -170,7 +169,7 @@ impl ManagerOptions {
     }
 }
 
-/// Logs in their directories.
+/// The logs of one or several log directories.
 pub struct Manager {
     schedule: Schedule,
     context: Arc<Context>,
@@ -197,29 +196,29 @@ struct LowerParts {
     on_roll: Arc<OnRoll>,
 }
 
-/// A log that could not be opened; its directory is as it was.
+/// A log that could not be opened. Its directory is unchanged.
 #[derive(Clone, Debug)]
 pub struct FailedLog {
     /// Its topic and partition.
     pub partition: TopicPartition,
-    /// Whether it is the log itself or a copy.
+    /// Whether it is the current log or a future log.
     pub role: Role,
     /// Its directory.
     pub dir: PathBuf,
-    /// Why.
+    /// Why it could not be opened.
     pub error: Error,
 }
 
-/// What a log is to its partition.
+/// The role of a log in its partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// The one that is served.
+    /// The log that is served.
     Current,
-    /// A copy on its way to another directory, marked `-future`.
+    /// The copy that a move creates in another directory, marked `-future`.
     Future,
 }
 
-/// What opening did.
+/// What startup has repaired.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OpenCounts {
     /// Segments that were recovered.
@@ -235,11 +234,11 @@ pub struct OpenCounts {
 pub struct DirInfo {
     /// Its path.
     pub path: PathBuf,
-    /// What took it offline.
+    /// The error that took it offline.
     pub failure: Option<Error>,
-    /// What its `meta.properties` says.
+    /// The content of its `meta.properties`.
     pub meta: MetaProperties,
-    /// Whether it was closed in order before this opening.
+    /// Whether its previous owner shut down cleanly.
     pub was_clean: bool,
 }
 

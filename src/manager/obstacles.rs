@@ -96,7 +96,7 @@ fn of_size(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     }
     let oldest_bytes = log.segments().first()?.size_bytes();
     let is_large = oldest_bytes > config.retention_bytes? / 4 + (1 << 20);
-    // That warning has said the same when the log was configured.
+    // The size limit warning has already reported this, when the log was configured.
     if !is_large || config.size_limit_warning().is_some() {
         return None;
     }
@@ -239,7 +239,7 @@ fn end_of_oldest_segment(log: &Log) -> Offset {
     second.map_or_else(|| log.end_offset(), |second| second.base_offset())
 }
 
-/// What can keep records from a limit, besides the high watermark.
+/// Which causes to consider for records that a limit does not remove. The high watermark is always considered.
 struct Holders {
     transactions: bool,
     groups: bool,

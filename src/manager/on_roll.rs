@@ -73,7 +73,7 @@ impl OnRoll {
         self.reclaim.get_or_init(|| reclaim);
     }
 
-    /// Connects a log. One that was `is_loaded` from disk waits until the program opens it.
+    /// Connects a log. If it was loaded from disk, its retention waits until the program opens it.
     pub(super) fn admit(self: &Arc<Self>, log: &Arc<Log>, is_loaded: bool) {
         // The offsets log compacts itself, and its appends hold the lock that retention needs for `klog.retention.groups`.
         if &*log.partition().topic == OFFSETS_TOPIC {

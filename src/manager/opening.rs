@@ -1,5 +1,5 @@
-//! How far an opening is, for other threads to see while it lasts: the manager itself is not there yet. Implements manager.md
-//! 14 (remainingLogsToRecover, remainingSegmentsToRecover).
+//! The progress of startup, which other threads can read before the manager exists. Implements tests/spec/manager.md 14
+//! (remainingLogsToRecover, remainingSegmentsToRecover).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::io::sync::Mutex;
 use crate::types::TopicPartition;
 
-/// Given in [`super::ManagerOptions::progress`] and looked at by another thread while [`super::Manager::open`] runs.
+/// Pass it in [`super::ManagerOptions::progress`], and read it from another thread while [`super::Manager::open`] runs.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::types::TopicPartition;
 /// let mut options = ManagerOptions::new(vec![data_dir], Arc::new(ConfigSet::broker().resolve()?));
 /// options.progress = Some(Arc::clone(&progress));
 /// let opening = std::thread::spawn(move || Manager::open(options));
-/// // As often as one likes, until the thread ends:
+/// // Repeat this until the thread ends:
 /// for dir in progress.dirs() {
 ///     println!("{}: {} of {} logs left", dir.path.display(), dir.logs_left, dir.logs_total);
 /// }
@@ -35,27 +35,27 @@ pub struct OpenProgress {
     dirs: Mutex<Vec<Arc<DirCounters>>>,
 }
 
-/// How far the opening of a log directory is.
+/// The progress of loading a log directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DirOpening {
     /// The directory.
     pub path: PathBuf,
-    /// Logs that were found in it; 0 until it was looked at.
+    /// The logs that were found in it; 0 until it has been listed.
     pub logs_total: u64,
-    /// Those that are not loaded yet.
+    /// The logs that are not loaded yet.
     pub logs_left: u64,
-    /// Segments to be read again of the logs at work.
+    /// The segments that remain to be recovered in the logs that are being loaded.
     pub segments_left: u64,
-    /// Bytes to be read again of all logs that were looked at so far. It rises, until no log is left.
+    /// The bytes to recover in all logs that were examined so far. It rises until no log is left.
     pub bytes_total: u64,
-    /// Those that were read. What is cut off counts as read once its log is loaded.
+    /// The bytes that were recovered. Truncated bytes count once their log is loaded.
     pub bytes_done: u64,
     /// The logs that are being loaded.
     pub at_work: Vec<LogOpening>,
 }
 
-/// How far a log that is being loaded is.
+/// The progress of loading a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogOpening {
@@ -63,11 +63,11 @@ pub struct LogOpening {
     pub thread: u32,
     /// The log.
     pub partition: TopicPartition,
-    /// Segments to be read again, the one that is being read included.
+    /// The segments that remain to be recovered, including the current one.
     pub segments_left: u64,
-    /// Bytes to be read again.
+    /// The bytes to recover.
     pub bytes_total: u64,
-    /// Those that were read.
+    /// The bytes that were recovered.
     pub bytes_done: u64,
 }
 
@@ -81,7 +81,7 @@ struct DirCounters {
 struct DirState {
     logs_total: u64,
     logs_left: u64,
-    /// Of the logs that are loaded.
+    /// The recovered bytes of the logs that are loaded.
     bytes_loaded: u64,
     at_work: BTreeMap<u32, Arc<Load>>,
 }
@@ -108,20 +108,20 @@ impl Load {
 }
 
 impl OpenProgress {
-    /// How far each directory is, in the order given; none before the opening has begun.
+    /// The progress of each directory, in the order given. Empty before startup has begun.
     #[must_use]
     pub fn dirs(&self) -> Vec<DirOpening> {
         self.dirs.lock().iter().map(|dir| dir.snapshot()).collect()
     }
 
-    /// The same counters, apart from what this object may be used for later.
+    /// Shares the present counters, but is not affected if this object is reused for another startup.
     pub(super) fn own(&self) -> Self {
         Self {
             dirs: Mutex::new(self.dirs.lock().clone()),
         }
     }
 
-    /// These directories are being opened.
+    /// Starts counting for these directories.
     pub(super) fn begin(&self, paths: impl Iterator<Item = PathBuf>) {
         let counters = |path| {
             Arc::new(DirCounters {
@@ -132,7 +132,7 @@ impl OpenProgress {
         *self.dirs.lock() = paths.map(counters).collect();
     }
 
-    /// So many logs were found in a directory.
+    /// Records the number of logs that were found in a directory.
     pub(super) fn plan(&self, dir: usize, logs: usize) -> LogsOfDir {
         let counters = self.dirs.lock().get(dir).cloned().unwrap_or_default();
         {
@@ -143,7 +143,7 @@ impl OpenProgress {
         LogsOfDir(counters)
     }
 
-    /// No log is left, also of those that could not be loaded.
+    /// Records that no log is left to load, even if some have failed.
     pub(super) fn end(&self) {
         for dir in &*self.dirs.lock() {
             let mut state = dir.state.lock();
@@ -174,7 +174,7 @@ impl DirCounters {
     }
 }
 
-/// Makes the counters of a directory's logs.
+/// Creates the counters of a directory's logs.
 pub(super) struct LogsOfDir(Arc<DirCounters>);
 
 impl LogsOfDir {
@@ -284,7 +284,7 @@ mod tests {
         );
         first.end();
         first.end();
-        // What was cut off of it is done with.
+        // Its truncated bytes count as done.
         let b = progress.dirs().remove(1);
         assert_eq!((b.logs_left, b.segments_left), (2, 1));
         assert_eq!((b.bytes_total, b.bytes_done), (350, 300));

@@ -32,7 +32,7 @@ pub(super) struct Registry {
     swapping: RwLock<()>,
     /// The partitions that are being moved.
     moving: Mutex<BTreeSet<TopicPartition>>,
-    /// For each future log, the lowest offset that its log was truncated to since the future log last followed.
+    /// For each future log, the lowest offset to which its log was truncated since the future log last caught up.
     outdated: Mutex<BTreeMap<TopicPartition, Offset>>,
 }
 

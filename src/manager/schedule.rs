@@ -6,7 +6,7 @@ use crate::config::BrokerConfig;
 use crate::io::sync::Mutex;
 use crate::types::TimestampMs;
 
-/// Something that is done from time to time.
+/// A periodic task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Task {
     /// `kafka-log-retention`.

@@ -33,6 +33,6 @@ pub struct DirStats {
     pub is_offline: bool,
     /// Whether `cordoned.log.dirs` names it.
     pub is_cordoned: bool,
-    /// How far the loading of its logs is.
+    /// The progress of loading its logs.
     pub opening: DirOpening,
 }

@@ -14,10 +14,10 @@ use crate::io::{Bell, wall_time};
 use crate::log::{Log, Urgency};
 use crate::types::TimestampMs;
 
-/// How long files may wait beyond their time when none was waiting at the last look, or after a failed removal.
+/// How long the removal of files may be late if none was waiting at the last check, or after a failed removal.
 const DELETE_FILES_IDLE_MS: i64 = 1000;
 
-/// A store runs its tasks far more often than Kafka does. So that thousands of idle topics cost little, it visits only so many logs
+/// A store runs its tasks far more often than Kafka does. So that thousands of idle topics cost little, it visits only this many logs
 /// per period on average.
 const LOGS_PER_PERIOD: usize = 128;
 
@@ -133,8 +133,8 @@ impl Manager {
         })
     }
 
-    /// Copies the offsets of consumers in other processes into `__consumer_offsets`. They count without that, so a failure is only
-    /// an event.
+    /// Copies the offsets of consumers in other processes into `__consumer_offsets`. They are valid without that copy, so a failure is
+    /// only an event.
     pub(super) fn fold_group_files(&self) {
         let create =
             |partition: &_, overrides: &_| self.get_or_create_internal(partition, None, overrides);
@@ -174,7 +174,7 @@ impl Manager {
         self.schedule.cancel(Task::Cleaner);
     }
 
-    /// Runs a task now, whether it is due or not. A manager that only reads has nothing to do.
+    /// Runs a task now, whether it is due or not. Does nothing in a read-only manager.
     pub fn run(&self, task: Task) -> Result<()> {
         if self.access() == Access::ReadOnly {
             return self.context.check_open();

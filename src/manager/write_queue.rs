@@ -1,4 +1,4 @@
-//! Writes that wait for the same thing. One thread, the leader, stores them all with one sync.
+//! Group commit: writes queue up, and one thread, the leader, stores them all with one sync.
 
 use std::sync::Arc;
 

@@ -30,25 +30,25 @@ struct Run {
     stats: Stats,
 }
 
-/// LogCleaner and LogCleanerManager, as Kafka shows them.
+/// The gauges of Kafka's `LogCleaner` and `LogCleanerManager`.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct CleanerGauges {
-    /// The fullest offset map of the last passes, one a thread.
+    /// The fullest offset map among the last passes of all threads.
     pub max_buffer_utilization_percent: u64,
-    /// The longest of them.
+    /// The duration of the longest of those passes.
     pub max_clean_time_secs: u64,
     /// The longest that a record had waited beyond what the configuration allows.
     pub max_compaction_delay_secs: u64,
-    /// Bytes that they wrote of those that they read.
+    /// The bytes that those passes wrote, as a share of the bytes that they read.
     pub recopy_percent: u64,
     /// Threads of the cleaner that died of a bug.
     pub dead_threads: u64,
     /// The largest dirty ratio when a log was last chosen.
     pub max_dirty_percent: u64,
-    /// Since then; 0 if none was chosen yet.
+    /// The time since a log was last chosen; 0 if none was chosen yet.
     pub time_since_last_run_ms: u64,
-    /// Its directories, in the order given.
+    /// The uncleanable logs of each directory, in the order given.
     pub dirs: Vec<Uncleanable>,
 }
 
@@ -57,9 +57,9 @@ pub struct CleanerGauges {
 pub struct Uncleanable {
     /// The directory.
     pub path: PathBuf,
-    /// How many there are.
+    /// The number of uncleanable logs.
     pub partitions: u64,
-    /// Bytes of them that would be cleaned.
+    /// Their cleanable bytes.
     pub bytes: u64,
 }
 

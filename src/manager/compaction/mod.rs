@@ -89,7 +89,7 @@ impl CleanOptions<'_> {
 /// A pass over a log, and how it ended.
 #[derive(Debug)]
 pub struct CleanedLog {
-    /// Which log.
+    /// The log.
     pub partition: TopicPartition,
     /// What was done, or why it failed.
     pub outcome: Result<Cleaned>,
@@ -303,7 +303,7 @@ impl Compaction {
     }
 
     fn store_checkpoint(&self, log: &Log, offset: Offset, store: Store) -> Result<()> {
-        // Once the policy has changed, only this entry tells `verify` and a backup that the gaps come from compaction.
+        // Once the policy has changed, only this entry shows `verify` and a backup that the gaps come from compaction.
         self.context.essential(|| match store {
             Store::Now => self.dirs.store_cleaner_offset(log, offset),
             Store::Buffered => self.dirs.buffer_cleaner_offset(log, offset),
@@ -371,7 +371,7 @@ impl Compaction {
             now: clock.now(),
             map_bytes,
             load_factor: cleaner.io_buffer_load_factor,
-            // Under a limit, a segment that is older than the limit is split.
+            // Under a size limit, an oversized segment from before the limit was set is split.
             segment_bytes_max: log
                 .budget()
                 .map_or(MAX_RELATIVE_OFFSET, |_| log.config().roll_bytes())

@@ -26,7 +26,7 @@ use crate::types::{Offset, TopicPartition};
 
 /// The most bytes per millisecond that measurements read from one log, on average.
 const BYTES_PER_MS_MAX: u64 = 4 << 10;
-/// The same, for a log with few new records. Its tombstones expire meanwhile, and held records are released.
+/// As [`BYTES_PER_MS_MAX`], for a log with few new records. Its tombstones expire meanwhile, and held records are released.
 const BYTES_PER_MS_WITH_FEW_RECORDS: u64 = 64;
 
 /// The close compacts a log of up to this size, which takes well under a second.
@@ -171,7 +171,7 @@ impl Compaction {
             .into_iter()
             .min_by_key(|log| last_of(log).map(|last| last.at_ms))?;
         let is_quiet = last_of(&chosen).is_some_and(|last| last.end == chosen.end_offset());
-        // This stands if the dry run finds nothing to clean, or fails.
+        // This entry remains if the dry run finds nothing to clean, or fails.
         let attempt = Measurement {
             at_ms: now_ms,
             end: chosen.end_offset(),

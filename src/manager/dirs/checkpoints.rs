@@ -262,8 +262,8 @@ impl LogDir {
 }
 
 impl Dirs {
-    /// Rewrites the checkpoints that claim more than startup found, before they could cover a new record or log. A directory that goes
-    /// offline for that takes neither, so it does not stop the others.
+    /// Rewrites the checkpoints that claim more than startup found, before they could cover a new record or log. A directory that this
+    /// takes offline accepts no records or logs, so its failure does not stop the others.
     pub(crate) fn rewrite_stale_checkpoints(&self, report: &mut Report) -> Result<()> {
         let logs = self.registry.logs();
         for dir in self.online().filter(|dir| dir.had_stale_checkpoints) {

@@ -61,7 +61,7 @@ impl Dirs {
                     future.truncate_fully(end, None)
                 }
             })?;
-            // A truncation inside a batch leaves a gap at the end, which a promotion would take for lost records.
+            // A truncation inside a batch leaves a gap at the end, which a promotion would mistake for lost records.
             if let Some(last) = future.segments().last() {
                 end = last.read_next_offset()?;
             }
@@ -207,7 +207,7 @@ impl Dirs {
         fs.rename(path, &removed).map_err(|e| dir.record_error(e))?;
         dir.health().name_removed();
         let synced = match dir.health().sync_removed_names(fs) {
-            // The copy has lost its name, so the caller must forget it even if the sync has to wait.
+            // The copy has been renamed, so the caller must forget it even if the sync has to wait.
             Err(e) if e.kind() != ErrorKind::NoFiles => return Err(dir.record_error(e)),
             synced => synced,
         };

@@ -25,7 +25,7 @@ use crate::types::{Offset, TopicPartition};
 /// A checkpoint can list hundreds of thousands of logs, which no report should name.
 const REPORTED_MAX: usize = 1000;
 
-/// The id in the name of a `-delete` directory that a move has left starts with this many bytes 0xff. Such a one proves no deletion.
+/// The id in the name of a `-delete` directory that a move has left starts with this many 0xff bytes. It is no proof of a deletion.
 const MOVED_BYTES: usize = 8;
 
 /// A new path in the log directory `dir` for the old files of a log that has moved.

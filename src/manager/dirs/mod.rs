@@ -175,7 +175,7 @@ pub(super) struct LogDir {
     /// Whether it was online at the end of startup, so that the manager knows all its logs.
     was_loaded: bool,
     unserved: Unserved,
-    /// The notes of moves out of it that could not be cleared.
+    /// The intents of moves out of this directory that could not be cleared.
     left_intents: Mutex<Vec<MoveIntent>>,
     /// Whether it has rejected the last attempt to create a log in it.
     rejects_logs: AtomicBool,
@@ -243,7 +243,7 @@ impl LogDir {
         &self.writes
     }
 
-    /// Replays the journal of a crashed owner. Must precede [`Self::take_marker`], because a marker shows another owner since.
+    /// Replays the journal of a crashed owner. Must precede [`Self::take_marker`], because a marker shows that another owner has run since.
     pub(super) fn complete_writes(&mut self, policy: Policy, report: &mut Report) -> Result<()> {
         let complete = || crate::log::complete_writes(self.context.fs(), &self.path, policy);
         let findings = self.context.essential(complete)?;
@@ -256,12 +256,12 @@ impl LogDir {
         Ok(())
     }
 
-    /// For a reader. It asks the real files, because startup's overlay hides the lock of a running owner.
+    /// Checks the journal for a read-only manager. Reads the real files, because startup's overlay hides the lock of a running owner.
     pub(super) fn check_journal(&self, policy: Policy) -> Result<()> {
         crate::log::check_journal(self.context.fs(), &self.path, policy)
     }
 
-    /// It asks the real files, because a reader's overlay would show the same checkpoint again after the owner has replaced it.
+    /// Reads the real files, because a reader's overlay would show the old checkpoint after the owner has replaced it.
     pub(super) fn lost_logs(&self, dirs: &[PathBuf]) -> Result<BTreeSet<TopicPartition>> {
         lost_logs(self.context.fs(), dirs, &self.path)
     }

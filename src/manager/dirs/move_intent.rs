@@ -1,9 +1,10 @@
-//! The note by which a startup completes a move that a crash interrupted. Implements manager.md 9.5.
+//! The *move intent*, a note on disk with which startup completes a move that a crash interrupted. Implements
+//! tests/spec/manager.md 9.5.
 //!
-//! For a moment both log directories have the partition. Before that, while the copy is complete and appends wait, the old one
+//! For a moment both log directories have the partition. Before that, while the copy is complete and appends wait, the source
 //! gets a `-delete` directory, which Kafka removes too, with the new path in it. A startup that finds the note and both copies
 //! keeps the new one. Otherwise it removes the note before any append can make it wrong. While an offline directory
-//! may hold the new one, the note stays and the log is not served: see `startup/moves.rs`.
+//! may hold the new copy, the note stays and the log is not served: see `startup/moves.rs`.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -18,19 +19,19 @@ use crate::format::uuid::Uuid;
 use crate::io::{EntryKind, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, read_parsed};
 use crate::types::TopicPartition;
 
-/// The file with the new place, within the marked directory.
+/// The file in the `-delete` directory that holds the new path.
 const FILE: &str = "moved-to";
 
 /// The id in the name of a note starts with these bytes of the id in the name of the copy. The rest is random, because a resumed move
 /// writes another note while the last one may wait for its deletion.
 const SHARED_ID_BYTES: usize = 8;
 
-/// That a log moves from one directory to another.
+/// The intent to move a log from one directory to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::manager) struct MoveIntent {
-    /// Its directory so far.
+    /// The partition directory before the move.
     pub(in crate::manager) from: PathBuf,
-    /// Its directory from now on.
+    /// The partition directory after the move.
     pub(in crate::manager) to: PathBuf,
     note: PathBuf,
 }
@@ -72,7 +73,7 @@ impl MoveIntent {
         id.is_some() && id == shared_id(path)
     }
 
-    /// Writes it, durably. If that fails it may be there or not, and must be cleared.
+    /// Writes the note durably. After a failure it may or may not exist, and must be cleared.
     pub(crate) fn write(&self, fs: &dyn FileSystem) -> Result<()> {
         fs.create_dir(&self.note)?;
         let content = [
@@ -88,7 +89,7 @@ impl MoveIntent {
         fs.sync_dir(self.note.parent().unwrap_or(&self.note))
     }
 
-    /// All that are noted in a directory.
+    /// Reads all intents in a log directory.
     pub(crate) fn find_all(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<Self>> {
         let mut found = Vec::new();
         for entry in fs.list(dir)? {
@@ -120,7 +121,7 @@ impl MoveIntent {
         Ok(())
     }
 
-    /// Half a note is none: it was not durable when the crash came, and the copy had not taken its place yet.
+    /// An incomplete note is ignored: it was not durable at the crash, so the copy had not replaced the log yet.
     fn parse(dir: &Path, note: PathBuf, content: &[u8]) -> Option<Self> {
         let content = content.strip_suffix(b"\n")?;
         let line_end = content.iter().position(|&byte| byte == b'\n')?;
@@ -159,8 +160,8 @@ impl MoveIntent {
         dir.left_intents.lock().push(self.clone());
     }
 
-    /// Clears the notes that a failure has left in `dir` for a `partition` that has since left it. A startup would take the next log of
-    /// that name for the old one.
+    /// Clears the notes that a failure has left in `dir` for a `partition` that has since moved away. A startup would mistake the next
+    /// log of that name for the old one.
     pub(crate) fn clear_left(
         fs: &dyn FileSystem,
         dir: &LogDir,
@@ -175,7 +176,7 @@ impl MoveIntent {
         Ok(())
     }
 
-    /// Takes the note away, durably.
+    /// Removes the note durably.
     pub(crate) fn clear(&self, fs: &dyn FileSystem) -> Result<()> {
         let file = self.note.join(FILE);
         match fs.remove_file(&file).and_then(|()| fs.sync_dir(&self.note)) {

@@ -31,7 +31,7 @@ pub(crate) enum History {
 pub(in crate::manager) struct Unserved(Mutex<BTreeSet<TopicPartition>>);
 
 impl Unserved {
-    /// Must precede a change that can leave the partition's directory behind.
+    /// Must precede a change that can leave the partition's directory on disk.
     pub(in crate::manager) fn add(&self, partition: &TopicPartition) {
         self.0.lock().insert(partition.clone());
     }

@@ -49,7 +49,7 @@ impl Dirs {
         marked.or_else(|e| log.check_open().and_then(|()| Err(dir.record_error(e))))
     }
 
-    /// Removes the file of a log whose future log has followed it. The caller blocks swaps.
+    /// Removes the `klog.outdated` of a log whose future log has applied the change. The caller blocks swaps.
     pub(super) fn unmark_if_followed(&self, partition: &TopicPartition) {
         let Some((log, dir)) = self.online_log(partition) else {
             return;

@@ -1,6 +1,6 @@
 //! Lists the replicas of a log directory, so that one which loses its `klog.properties`, or its whole directory, stays a replica.
 //!
-//! The list counts only for such a log. It is written before the recovery points, which are the evidence of a lost directory.
+//! The list is used only for such a log. It is written before the recovery points, which are the evidence of a lost directory.
 
 use std::path::Path;
 use std::sync::Arc;

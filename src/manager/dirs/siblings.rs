@@ -1,4 +1,4 @@
-//! Tells an empty mount point from a new disk. Each directory of a manager stores the ids of all of them in `klog.dirs`.
+//! Distinguishes an empty mount point from a new disk. Each directory of a manager stores the ids of all, its *siblings*, in `klog.dirs`.
 //!
 //! Otherwise the logs of a disk that is not mounted would be created again, and their offsets would be given out twice.
 
@@ -104,7 +104,7 @@ fn has_no_data(fs: &dyn FileSystem, path: &Path) -> bool {
     }
 }
 
-/// Stores in each online directory who its siblings are. A directory in which that fails goes offline, unless it only lacks space.
+/// Stores the list of siblings in each online directory. A failure takes that directory offline, unless it only lacks space.
 pub(super) fn store_siblings(
     dirs: &[LogDir],
     options: &ManagerOptions,
@@ -138,7 +138,7 @@ pub(super) fn store_siblings(
             _ => Member::at(file.id, &dir.path),
         });
     }
-    // Only a program drops the directories that it no longer names. A command may be given any of them. An offline directory may be any.
+    // Only a program drops the directories that it no longer names. A command may be given a subset, and an offline directory's id is unknown.
     if !is_program || !dirs.iter().all(LogDir::is_online) {
         for stored in files.iter().flat_map(|(_, file)| &file.members) {
             if members.iter().all(|member| member.id != stored.id) {

@@ -1,7 +1,7 @@
 //! Spares a busy work queue the search for a group file before each of its commits.
 //!
-//! A search that finds no file holds for [`VALIDITY`], and a consumer waits as long after it has created one. So a commit that begins
-//! after the consumer has claimed the group always finds the file.
+//! A search that finds no file stays valid for [`VALIDITY`], and a consumer waits as long after it has created one. So a commit that
+//! begins after the consumer has claimed the group always finds the file.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ impl AbsentFiles {
         }
     }
 
-    /// Runs `remove`, after which the group has no file in the partition, unless an earlier run still holds.
+    /// Runs `remove`, after which the group has no file in the partition, unless an earlier run is still valid.
     pub(in crate::manager) fn ensure(
         &self,
         partition: &TopicPartition,

@@ -84,7 +84,7 @@ impl Manager {
         self.health().space()
     }
 
-    /// Frees space under the limit of the topic that has these `logs`. Otherwise fails with `refusal`, and adds what holds the space.
+    /// Frees space under the limit of a topic. Otherwise fails with `refusal`, and adds what holds the space.
     pub(crate) fn free_topic_space(&self, refusal: Error, need: TopicNeed<'_>) -> Result<()> {
         self.reclaim.free_topic_space(refusal, need)
     }

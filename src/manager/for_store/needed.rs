@@ -7,16 +7,14 @@ use crate::log::Log;
 use crate::manager::groups::{Groups, OffsetsState};
 use crate::types::Offset;
 
-/// Where a group is among those that need one record of a queue. The lowest is the nearest to freeing it.
+/// The place of a group among the groups that need one record of a queue. The lowest is the closest to freeing the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Standing {
     /// No other group needs it.
     Last,
-    /// So many of the other groups need it, and none of those has more records left.
-    Behind {
-        needing: u64,
-        others: u64,
-    },
+    /// `needing` of the `others` need it too, and none of those has more records left.
+    Behind { needing: u64, others: u64 },
+    /// Another group that needs it has more records left.
     Ahead,
 }
 

@@ -40,6 +40,7 @@ impl Notes {
         commit: Option<Offset>,
     ) -> BTreeMap<u32, Vec<u8>> {
         let valid = self
+            // The head is valid only directly after the commit, because it is then from the same batch.
             .of(partition, group)
             .filter(|(number, (at, _))| **number != HEAD || commit == Some(*at + -1));
         valid
@@ -47,7 +48,7 @@ impl Notes {
             .collect()
     }
 
-    /// What deletes all notes of a group.
+    /// The tombstones that delete all notes of a group.
     pub(in crate::manager) fn tombstones(
         &self,
         partition: &TopicPartition,

@@ -6,8 +6,8 @@
 //!    on.
 //! 2. Each segment with finished records after a needed one, or in its batch, is measured. The planner or the retention task chooses
 //!    one.
-//! 3. The commits are synced, and `klog.journal.used` and the cleaner checkpoint are written. Both tell readers and backups of the
-//!    gaps.
+//! 3. The commits are synced, and `klog.journal.used` and the cleaner checkpoint are written. Both announce the gaps to readers and
+//!    backups.
 //! 4. The segment is copied without the other records, together with small segments before it. Its last batch stays, if only empty.
 //! 5. Under the lock of the committed offsets, the needed offsets are computed again. If they have not grown, the segments are
 //!    swapped.
@@ -32,7 +32,7 @@ use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, TopicPartition};
 
 /// What the files of a segment take besides its records, roughly.
 pub(crate) const SEGMENT_OVERHEAD: u64 = 16 << 10;
-/// The background looks at a queue after this time, or once it has this many more segments.
+/// The background task checks a queue again after this time, or once it has this many more segments.
 const LOOK_INTERVAL_MS: i64 = 10_000;
 const LOOK_SEGMENTS: usize = 2;
 
@@ -91,7 +91,7 @@ pub(in crate::manager) fn choose<T>(
     all.max_by_key(|(_, sparse)| sparse.gain() * 1000 / sparse.bytes)
 }
 
-/// The result of reading a segment, which holds while its `offsets` have as many `needed` records.
+/// The result of reading a segment. It is valid while the same `offsets` have the same number of `needed` records.
 #[derive(Clone)]
 struct Measured {
     offsets: Range<Offset>,

@@ -152,7 +152,7 @@ impl Groups {
             if log.reports_removed_tombstones() && !file.is_unchanged(log.watch_files(AsOf::Now)) {
                 log.read_removed_tombstones()?;
             }
-            // This commit must precede a Kafka client's, even if the broker's clock was ahead.
+            // This commit must take precedence over a Kafka client's, even if the broker's clock was ahead.
             let earliest = self.store.lock().foreign_commit_time(log, group);
             let time = log
                 .commit_time(group, stored)
@@ -176,7 +176,7 @@ impl Groups {
         Ok(())
     }
 
-    /// Runs `work` on the group's locked file, and again wherever the log is if the file has lost its name.
+    /// Runs `work` on the group's locked file. If that file was renamed or removed, repeats it in the log's new directory.
     fn with_file<T>(
         &self,
         consumer: &Consumer,

@@ -1,7 +1,7 @@
 //! The positions in group files. Another process writes them, so each use reads the file again.
 //!
-//! A commit in a file precedes the group's entry in `__consumer_offsets`, which is only its copy (`fold`). The exception is a
-//! later commit of a Kafka client or of klog 0.2.0, which know nothing of the file.
+//! A commit in a file takes precedence over the group's entry in `__consumer_offsets`, which is only its copy (`fold`). The exception
+//! is a later commit of a Kafka client or of klog 0.2.0, which know nothing of the file.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -107,7 +107,7 @@ impl Files {
         position
     }
 
-    /// Reports, once, that the commit that was just read counts only up to `position`, because it cannot be checked.
+    /// Reports, once, that the commit that was just read is valid only up to `position`, because it cannot be checked.
     pub(super) fn report_unchecked(
         &mut self,
         log: &Log,

@@ -58,7 +58,7 @@ impl Groups {
         }
     }
 
-    /// Stores a lowered position in its file, unless the consumer is running. That stores it with its next commit.
+    /// Stores a lowered position in its file. A running consumer stores it itself, with its next commit.
     fn store_correction(&self, state: &mut State, log: &Log, group: &str) -> Result<()> {
         if let Some((Some(position), slot)) = state.file_position(log, group)?
             && position < slot.offset

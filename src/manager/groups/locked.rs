@@ -26,7 +26,7 @@ pub(super) struct LockedFile {
 const RECENT_MAX: usize = 16;
 static RECENT: AtomicUsize = AtomicUsize::new(0);
 
-/// What spares a commit the calls that name a path.
+/// An open file, which saves a commit the system calls that resolve a path.
 struct Recent {
     file: Arc<dyn File>,
     /// The bytes that the last commit left in the file, and its sequence number.
@@ -46,7 +46,7 @@ impl LockedFile {
     pub(super) fn lock(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Option<Self>> {
         // overlayfs gives a file of its lower layer a new identity when it is first opened for writing.
         drop(fs.open(path, OpenMode::ReadWrite)?);
-        // Before the lock, so that a file that replaces this one is never taken for locked.
+        // Read before locking, so that a file that replaces this one is never mistaken for the locked one.
         let identity = fs.stat(path)?.identity;
         Ok(fs.lock_existing(path)?.map(|lock| Self {
             fs: Arc::clone(fs),
@@ -61,7 +61,7 @@ impl LockedFile {
         self.path.parent().unwrap_or(&self.path)
     }
 
-    /// Fails with an error that [`Error::is_not_found`] if a move, a deletion or a restore has taken the file's name.
+    /// Fails with an error that [`Error::is_not_found`] if a move, a deletion or a restore has removed or replaced the file.
     pub(super) fn check_named(&self) -> Result<()> {
         if self.fs.stat(&self.path)?.identity == self.identity {
             return Ok(());

@@ -47,7 +47,7 @@ use store::{FailedShard, State, Store};
 
 /// A commit compacts its offsets log once this many bytes, and a third of the log, are obsolete.
 const OBSOLETE_BYTES_MAX: u64 = 8 << 20;
-/// The same for a clean shutdown, which leaves little for the next start to replay.
+/// As [`OBSOLETE_BYTES_MAX`], at a clean shutdown, so that the next startup has little to replay.
 const OBSOLETE_BYTES_AT_CLOSE: u64 = 256 << 10;
 
 /// The position of a group in one partition.

@@ -81,7 +81,7 @@ impl Groups {
         }
     }
 
-    /// Commits a position to the group's file, or deletes it for `None`. `check` runs once no truncation can intervene.
+    /// Commits a position to the group's file, or deletes it for `None`.
     pub(super) fn commit_to_file(
         &self,
         log: &Log,
@@ -131,7 +131,7 @@ impl Groups {
             let text = format!("the directory of {} is offline or missing", log.partition());
             Error::new(ErrorKind::KafkaStorage, text)
         })?;
-        // This commit must precede a Kafka client's, even if the broker's clock was ahead.
+        // This commit must take precedence over a Kafka client's, even if the broker's clock was ahead.
         let earliest = state.foreign_commit_time(log, group);
         let time = log
             .commit_time(group, offset)

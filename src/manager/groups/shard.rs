@@ -26,7 +26,7 @@ pub(super) const LOCAL: Header<'static> = Header {
 
 /// The bytes of a stored commit, apart from its key and value.
 const COMMIT_BYTES: usize = 76;
-/// The same for a note, which usually shares its batch.
+/// As [`COMMIT_BYTES`], for a note, which usually shares its batch.
 const NOTE_BYTES: usize = 32;
 
 /// Each atomic write is replayed. Its commit and notes are usually within these bounds, and need no larger buffer.
@@ -71,7 +71,7 @@ pub(super) type Table = BTreeMap<TopicPartition, BTreeMap<String, Entry>>;
 
 #[derive(Default)]
 pub(super) struct Shard {
-    /// The log and its truncation count, to notice when the table is void.
+    /// The log and its truncation count, to notice when the table must be rebuilt.
     source: (Weak<Log>, u64),
     /// Where the replay continues.
     next: i64,

@@ -25,8 +25,8 @@ impl Groups {
         Ok(None)
     }
 
-    /// Precedes a commit, so that the first one of a group that has not resumed hides no removal from its next resume. A failure must not
-    /// fail the commit, and counts as not knowing.
+    /// Must precede a commit. Otherwise the first commit of a group that has not resumed would hide a removal from its next resume. A
+    /// failure must not fail the commit, so the group is then treated as not knowing of the removal.
     pub(in crate::manager) fn recall_tombstones(&self, log: &Log, group: &str) {
         if log.has_unchecked_tombstones(group) {
             let known = self.known_removal(log, group).unwrap_or(None);

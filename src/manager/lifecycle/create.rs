@@ -194,7 +194,7 @@ impl Lifecycle {
             let log = self
                 .topics
                 .create_partition(partition, topic_id, is_replica, overrides, create)?;
-            // Power loss could keep unflushed records without the replica's mark, and the next open would take them for committed.
+            // Power loss could keep unflushed records without the replica's mark, and the next open would treat them as committed.
             if is_replica && !log.config().rules.follows_kafka {
                 log.flush()?;
             }
@@ -286,7 +286,7 @@ impl Lifecycle {
         false
     }
 
-    /// Takes the partition's name from a directory without using a descriptor. Its files and the sync are left for later.
+    /// Removes or renames a partition directory without using a descriptor. Its files and the sync are left for later.
     fn remove_later(&self, dir: &LogDir, path: &Path, partition: &TopicPartition) -> Result<()> {
         let fs = self.context.fs();
         if fs.remove_dir(path).is_err_and(|e| !e.is_not_found()) {

@@ -7,7 +7,7 @@ use crate::format::names::{SegmentFile, SegmentFileKind};
 use crate::io::{FileSystem, Permissions, modes};
 use crate::log::Log;
 
-/// Those of a log's folder, and what all its segments allow. `None` on a file system without permissions.
+/// The permissions of a log's directory, and those that all its segments share. `None` on a file system without permissions.
 pub(super) struct LogModes(Option<(Permissions, Permissions)>);
 
 impl LogModes {
@@ -27,7 +27,7 @@ impl LogModes {
         Ok(Self(files.map(|files| (folder, files))))
     }
 
-    /// Closes the folder `copy` to those who cannot read the log, because its files get the modes of the umask at first.
+    /// Denies access to the directory `copy` to users who cannot read the log, because its files get the modes of the umask at first.
     pub(super) fn protect(&self, fs: &dyn FileSystem, copy: &Path) -> Result<()> {
         let Some((mut folder, files)) = self.0 else {
             return Ok(());

@@ -312,7 +312,6 @@ impl Lifecycle {
                 .and_then(|copy| frozen.restore_epochs(&copy).map(|()| copy))
                 .map(|copy| frozen.switch_to_copy(copy))
                 .map_err(|e| {
-                    // The copy becomes a future log again, if possible.
                     undone = undo_rename(to, partition, &intent.to, &before);
                     to.record_error(e)
                 })

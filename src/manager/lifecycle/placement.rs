@@ -1,18 +1,16 @@
-//! Which directory a new log is made in. Implements manager.md 3.3.
+//! Chooses the directory for a new log. Implements tests/spec/manager.md 3.3.
 
-/// What counts of a directory.
+/// What the choice needs to know about a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Candidate {
-    /// The logs in it, and the copies on their way to it.
+    /// The number of current and future logs in it.
     pub(super) logs: usize,
-    /// Whether it works.
     pub(super) is_live: bool,
-    /// Whether it is to get no new log.
     pub(super) is_cordoned: bool,
 }
 
-/// The directories to try, by their place in the list: those with the fewest logs first, of two alike the earlier one. Where
-/// only cordoned ones are left, the first of them.
+/// The indexes of the directories to try: those with the fewest logs first, and in their order if they have equally many. If only
+/// cordoned directories are online, returns the first of them.
 #[must_use]
 pub(super) fn by_preference(candidates: &[Candidate]) -> Vec<usize> {
     let live = || {

@@ -1,4 +1,4 @@
-//! One call for space: the bound that it has met, the logs that may give up space for it, and when it has enough.
+//! The state of one call to free space: the bound that a change has hit, the logs that can free space for it, and whether it fits yet.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::types::TopicPartition;
 /// A write that does not fit under the limit of a store's topic.
 #[derive(Clone, Copy)]
 pub(crate) struct TopicNeed<'a> {
-    /// The partitions. There is at least one.
+    /// The partitions of the topic. There is at least one.
     pub(crate) logs: &'a [Arc<Log>],
     pub(crate) limit: u64,
     /// How far this write may fill the topic.
     pub(crate) ceiling: u64,
-    /// Its bytes include those of the other writes that are running.
+    /// Its bytes include those of concurrent writes.
     pub(crate) request: Request,
 }
 
@@ -37,12 +37,12 @@ impl TopicNeed<'_> {
     }
 }
 
-/// What a change has met.
+/// The bound that has refused a change.
 #[derive(Clone, Copy)]
 pub(super) enum Shortage<'a> {
-    /// `klog.dir.max.bytes` or the disk of a store, before it wrote anything.
+    /// `klog.dir.max.bytes` or the disk of a store, checked before anything was written.
     Limit(&'a LogDir),
-    /// `klog.dir.max.bytes`, with a file whose size was not known beforehand.
+    /// `klog.dir.max.bytes`, hit while writing a file whose size was not known beforehand.
     Headroom(&'a LogDir),
     Topic(TopicNeed<'a>),
     /// A `retention.bytes` that refuses appends.
@@ -55,13 +55,17 @@ pub(super) enum Shortage<'a> {
 pub(super) struct Call<'a> {
     pub(super) shortage: Shortage<'a>,
     pub(super) need: Need<'a>,
-    /// That of the bound at the last survey. A store may first meet its limit, and then its disk.
+    /// The budget of the bound at the last survey. It can change: a store may first hit its limit, and then fill its disk.
     pub(super) budget: Option<Budget>,
+    /// Whether the call has changed or waited for something, so that the write is worth another attempt.
     pub(super) has_acted: bool,
+    /// Whether an attempt to delete a future log has deleted none.
     pub(super) has_tried_futures: bool,
     /// False once a split has found the disk full, and the write can no longer be refused. Ordinary segments are then deleted whole.
     pub(super) may_split: bool,
+    /// For each log, how many steps have changed nothing.
     pub(super) idle_steps: BTreeMap<TopicPartition, u32>,
+    /// The logs on which a survey or a step has failed. The call leaves them alone.
     pub(super) failures: BTreeMap<TopicPartition, Error>,
 }
 
@@ -79,7 +83,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The directory at its bound.
+    /// The log directory that is short of space, if the bound belongs to one.
     pub(super) fn dir(&self) -> Option<&'a LogDir> {
         match self.shortage {
             Shortage::Limit(dir) | Shortage::Headroom(dir) => Some(dir),
@@ -92,6 +96,7 @@ impl<'a> Call<'a> {
         matches!(self.shortage, Shortage::Topic(_) | Shortage::OwnLimit(_))
     }
 
+    /// Whether the log counts against the bound, so that shrinking it helps.
     pub(super) fn covers(&self, log: &Log) -> bool {
         match self.shortage {
             Shortage::OwnLimit(own) => std::ptr::eq(own, log),
@@ -117,12 +122,13 @@ impl<'a> Call<'a> {
         }
     }
 
+    /// Whether unread records were deleted for this write already.
     pub(super) fn has_losses(&self) -> bool {
         self.need.losses.is_some_and(Losses::has_any)
     }
 
-    /// Whether `step` is a split that the call gives up if the disk is full. A segment that is older than the limit may have most of a
-    /// log's records, so its loss would be worse than a late refusal.
+    /// Whether `step` is a split that the call can skip if the disk is full, and delete the whole segment instead. That is never done to
+    /// an oversized segment from before the limit was set: it may hold most of the log, so losing it is worse than a late refusal.
     pub(super) fn may_do_without(&self, step: Step, log: &LogState) -> bool {
         let (Step::Split(base, _), Some(budget)) = (step, self.budget) else {
             return false;
@@ -142,7 +148,7 @@ impl<'a> Call<'a> {
         match self.shortage {
             Shortage::Limit(_) | Shortage::Topic(_) => usage.is_none(),
             Shortage::OwnLimit(log) => log.check_own_limit(self.need.request.bytes).is_ok(),
-            // Only the next attempt can tell.
+            // The size is unknown, so only the next attempt shows whether it fits.
             Shortage::Headroom(_) | Shortage::Disk => self.has_acted,
         }
     }

@@ -16,7 +16,7 @@ pub(super) struct Memory {
     logs: BTreeMap<TopicPartition, LogMemory>,
     /// The bytes that were appended to all logs.
     appended: u64,
-    /// Whether spent records had to be split off. Until then queues keep large segments, which have the fewest index files.
+    /// Whether a split has had to separate spent records. Until then queues keep large segments, which need the fewest index files.
     pub(super) has_split_spent: bool,
 }
 
@@ -49,7 +49,7 @@ pub(super) struct LogMemory {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Progress {
     pub(super) spent_below: Offset,
-    /// It is not measured while whole segments can be deleted.
+    /// The finished bytes in sparse segments. `None` while whole segments can be deleted, because it is not measured then.
     pub(super) garbage_bytes: Option<u64>,
     /// The log end offset.
     pub(super) end: Offset,
@@ -88,7 +88,7 @@ impl Memory {
 }
 
 impl LogMemory {
-    /// Returns for how many milliseconds the consumers are not known to have finished anything. `now` is on the monotonic clock.
+    /// Returns the milliseconds since the consumers were last seen to finish a record, or `u64::MAX` if unknown. `now` is monotonic.
     pub(super) fn note_progress(&mut self, progress: Progress, now: TimestampMs) -> u64 {
         if let Some(before) = self.progress.replace(progress) {
             let has_more_garbage =

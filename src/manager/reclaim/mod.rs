@@ -1,10 +1,15 @@
-//! Frees space for a change that has met a size limit or a full disk: an append, an atomic write, a move, a new log or a roll. The
+//! Frees space for a change that has hit a size limit or a full disk: an append, an atomic write, a move, a new log or a roll. The
 //! limit may be that of a directory, of a log, or of a store's topic.
 //!
-//! A call repeats three stages until the change fits or is refused: [`survey`] reads the state of the logs, [`plan`] decides, and
-//! [`steps`] acts.
+//! A call starts with no lock held. It repeats three stages until the change fits or is refused: [`survey`] reads the state of the
+//! logs, [`plan`] decides, and [`steps`] acts.
 //!
-//! A call starts with no lock held. A *split* copies a segment into several through the cleaner's swap, and changes no batch.
+//! - A *split* copies a segment into several through the cleaner's swap, and changes no batch.
+//! - *Spent* records are below the log start offset, or consumed by all groups in `klog.retention.groups`.
+//! - A *table* is a compacted log. A *ring*, or *deleting topic*, has `klog.on.full=delete`.
+//! - A *sparse* segment of a store's queue has both finished and unfinished jobs.
+//! - The *headroom* is the part of a limit that ordinary writes leave free for rewrites. A *loan* lets a write use some of it.
+//! - The *keeper* of a log is the reason why its records cannot be removed. A refusal names it, with a remedy.
 
 mod call;
 mod memory;
@@ -97,7 +102,7 @@ impl Reclaim {
         &self.on_roll
     }
 
-    /// Regains the headroom for the producer snapshots of the close, if rolls have taken it since the last append.
+    /// Frees the headroom that the close needs for its producer snapshots, if rolls have used it since the last append.
     pub(super) fn before_close(&self) {
         let is_short =
             |usage: Usage| usage.demand.snapshots > 0 && usage.shortfall(&Request::default()) > 0;
@@ -137,7 +142,7 @@ impl Reclaim {
         space.removals() > before || space.forget_missing(self.context.fs(), QUARANTINE_DIR)
     }
 
-    /// Removes key indexes until the change fits. They go before any record does.
+    /// Removes key indexes until the change fits. They are deleted before any record is.
     fn remove_key_files(&self, call: &mut Call<'_>) {
         if call.counts_only_records() {
             return;
@@ -159,7 +164,7 @@ impl Reclaim {
                 call.has_acted |= key_files::remove_all(fs, &log.dir).unwrap_or(false);
             }
         }
-        // Somebody else may have deleted some.
+        // Another process may have deleted some.
         if has_removed && let Some(dir) = call.dir() {
             dir.health().space().forget_missing(fs, key_index::DIR);
         }
@@ -245,7 +250,7 @@ impl Reclaim {
         Ok(Verdict::Retry(call.need.request.rank))
     }
 
-    /// The state of the `logs`, and the usage under the bound that the call has met. Returns `None` if the change fits by now.
+    /// The state of the `logs`, and the usage under the bound that the call has hit. Returns `None` if the change fits by now.
     fn survey_all(
         &self,
         logs: &[Arc<Log>],
@@ -308,7 +313,7 @@ impl Reclaim {
         state
     }
 
-    /// Finds what the log may give up for this kind of shortage.
+    /// Finds what the log can free for this kind of shortage.
     fn inspect(
         &self,
         log: &Arc<Log>,
@@ -517,7 +522,7 @@ impl Reclaim {
                 Verdict::Refuse(reason) => {
                     // A reserve has taken what the disk had for this change, and other programs may need that.
                     spaces.trim();
-                    // After a lack of descriptors or of disk space, that is the cause, and the limit is not.
+                    // If a step has failed for lack of descriptors or of disk space, report that as the cause instead of the limit.
                     let cause = call
                         .failures
                         .into_values()

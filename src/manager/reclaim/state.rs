@@ -38,7 +38,7 @@ pub(super) struct LogState {
     pub(super) spent_below: Offset,
     /// The spent or expired bytes at the start of a first segment that has other records too.
     pub(super) spent_bytes: u64,
-    /// How far `klog.on.full=delete` lets unread records go.
+    /// `klog.on.full=delete` may delete the records below this offset, even if they are unread.
     pub(super) deletable_below: Offset,
     pub(super) is_compacted: bool,
     /// Present if the planner may compact the log.
@@ -68,7 +68,7 @@ pub(super) struct Table {
     pub(super) has_changed: bool,
     pub(super) clean_bytes: u64,
     pub(super) dirty_bytes: u64,
-    /// A segment of which only the first bytes could be compacted: its base offset, and their number.
+    /// The base offset of a segment of which only the start is cleanable, and the size of that part.
     pub(super) held: Option<(Offset, u64)>,
 }
 

@@ -1,4 +1,4 @@
-//! Carries out the planner's steps. Each checks again, with the log held, that it may delete what it deletes.
+//! Carries out the planner's steps. Each step takes the log, and then checks again that the deletion is allowed.
 
 use std::sync::Arc;
 
@@ -114,7 +114,7 @@ impl Reclaim {
                 self.context.check_open()?;
                 self.context
                     .essential(|| self.dirs.checkpoint(dir, Urgency::Now))?;
-                // A program without ticks expires them nowhere else.
+                // A program that never calls `tick` expires producers nowhere else.
                 log.expire_producers()?;
             }
             log.remove_snapshots_before(base)
@@ -252,7 +252,7 @@ fn frees(stats: &Stats, bytes: u64) -> bool {
     stats.read_bytes + tombstones >= stats.written_bytes + bytes
 }
 
-/// Returns whether there was a segment below `end`.
+/// Removes the segments below `end`, oldest first. Returns whether there were any.
 pub(in crate::manager) fn remove_below(log: &Log, end: Offset) -> Result<bool> {
     let mut has_removed = false;
     while log

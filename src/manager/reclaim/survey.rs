@@ -99,7 +99,7 @@ impl<'a> Survey<'a> {
         self.state.spent_below = consumed.min(self.log.high_watermark());
     }
 
-    /// Finds what the steps under a budget depend on, except for compaction.
+    /// Finds what is spent, deletable and splittable under a budget.
     pub(super) fn find_parts(&mut self, budget: Budget, memory: &LogMemory) -> Result<()> {
         let is_ring = self.deletes() && self.config.deletes_when_full();
         match budget.bound {
@@ -151,6 +151,7 @@ impl<'a> Survey<'a> {
         }
     }
 
+    /// The spent or expired bytes at the start of the first segment, if that has other records too.
     fn spent_bytes(&self) -> Result<u64> {
         let first = match self.state.segments.first() {
             Some(first) if first.end > self.state.spent_below => first,
@@ -182,7 +183,7 @@ impl<'a> Survey<'a> {
         Ok(self.position(first.base, below)?.max(partial_surplus))
     }
 
-    /// The offset from which compaction must leave the records alone, and the same at a segment boundary or the log end.
+    /// Returns the first uncleanable offset, and that offset rounded down to a segment boundary unless it is the log end.
     pub(super) fn cleanable_end(&mut self) -> Result<(Offset, Offset)> {
         let (end, watermarks) = self.log.ends();
         let stable = watermarks.last_stable_offset();

@@ -1,7 +1,7 @@
 //! Keeps the relief reserve of a limit available to tombstones, whatever else has filled it.
 //!
-//! Only tombstones free a table's values, so nothing but earlier tombstones may keep them out. Those expire. In a directory
-//! that exceeds its limit, not even they keep out a tombstone that deletes a value.
+//! Only tombstones free a table's values, so a tombstone may be refused only because of earlier tombstones, which expire. In a
+//! directory that exceeds its limit, a tombstone that deletes a value is not refused even because of those.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ fn deletes_value(log: &Arc<Log>, batch: &[u8]) -> Result<bool> {
     Ok(has_value.into_values().any(|has| has))
 }
 
-/// For tombstones that no step can make fit. Returns whether they have gained space in `dir`, which has these `logs`.
+/// Renews the reserve for tombstones that no step can make fit. Returns whether they have gained space in `dir`, which has these `logs`.
 pub(super) fn renew_reserve(dir: &LogDir, logs: &[Arc<Log>], memory: &mut Memory) -> bool {
     let mut bytes = 0;
     for log in logs

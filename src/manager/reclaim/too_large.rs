@@ -40,7 +40,7 @@ pub(super) fn check(dir: &LogDir, state: &State, need: &Need<'_>) -> Result<()> 
     }
 }
 
-/// How much of a log's file remains at most once its records are gone, or `None` if the file may go too. Another thread may have
+/// The most that remains of a log's file once its records are deleted, or `None` if the file may be deleted too. Another thread may have
 /// written since the survey, so the present size of a segment proves nothing.
 fn lasting_bytes(log: &LogState, path: &Path, budget: Budget) -> Option<u64> {
     let name = path.file_name()?.to_str()?;

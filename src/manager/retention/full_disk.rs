@@ -84,7 +84,7 @@ impl Retention {
         self.dirs.of(log).is_some_and(|dir| dir.health().is_full())
     }
 
-    /// Runs a deletion. If it met a full disk, releases the space at once and writes what had to wait.
+    /// Runs a deletion. If the disk was full, releases the space at once and writes what had to wait.
     fn freeing<T>(&self, log: &Log, delete: impl FnOnce(&mut Freed) -> Result<T>) -> Result<T> {
         let mut freed = Freed::default();
         let outcome = log.spilling(|| delete(&mut freed));

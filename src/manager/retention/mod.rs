@@ -47,17 +47,17 @@ pub enum Pass {
 /// What retention did to a log, or would do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Retained {
-    /// Which log.
+    /// The log.
     pub partition: TopicPartition,
     /// What was deleted.
     pub deleted: Deleted,
-    /// Where it starts.
+    /// The log start offset afterwards.
     pub log_start: Offset,
-    /// Where it ends.
+    /// The log end offset.
     pub log_end: Offset,
 }
 
-/// Keeps the cleaner from a log. An append that needs retention waits for the end of work, but not for that of a pause.
+/// Keeps the cleaner away from a log. An append that needs retention waits for the end of work, but not for the end of a pause.
 #[expect(dead_code, reason = "the guards are only dropped")]
 enum Turn<'a> {
     Work(Work<'a>),

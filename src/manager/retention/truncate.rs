@@ -90,7 +90,7 @@ impl Retention {
             self.lower_cleaner_offset(log, target)?;
             self.empty_above(log, start.map_or(target, |start| start.min(target)))?;
             self.restart(log, target, || log.truncate_fully(target, start))?;
-            // A start above the new segment's base needs an entry. Any earlier, that would have hidden some of the old records.
+            // A start above the new segment's base needs an entry. Written any earlier, it would have hidden some of the old records.
             match self.dirs.of(log) {
                 Some(dir) if start > Some(target) => self.dirs.checkpoint_starts(dir),
                 _ => Ok(()),

@@ -27,7 +27,7 @@ pub(super) struct DirProgress {
 }
 
 impl DirProgress {
-    /// As they were read.
+    /// Starts from the recovery points that startup has read.
     pub(super) fn new(fs: &Arc<dyn FileSystem>, dir: &Path, checkpoints: &Checkpoints) -> Self {
         Self {
             fs: Arc::clone(fs),
@@ -49,12 +49,12 @@ impl DirProgress {
     }
 }
 
-/// That of one log.
+/// The recovery progress of one log.
 #[derive(Debug)]
 pub(super) struct LogProgress {
     pub(super) dir: Arc<DirProgress>,
     pub(super) partition: TopicPartition,
-    /// Those that other threads look at.
+    /// The counters that other threads read.
     pub(super) counters: LogCounters,
 }
 

@@ -1,6 +1,6 @@
 //! A second offsets log, which `klog recover` creates if it is given only some of the log directories.
 //!
-//! Two logs of one partition are both unusable. This one only repeats group files, which decide in any case, so it can be deleted.
+//! Two logs of one partition are both unusable. This one only repeats group files, which take precedence anyway, so it can be deleted.
 
 use std::sync::Weak;
 

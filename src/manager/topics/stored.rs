@@ -78,7 +78,7 @@ enum FileState {
     Holds(Option<(Uuid, u64)>),
     /// It must be written, whatever it holds.
     Stale,
-    /// It is left as it is, and protects the log from deletion.
+    /// It could not be read. It is left unchanged, and protects the log from deletion.
     Unreadable(Box<Error>),
 }
 
@@ -96,7 +96,7 @@ fn version(stored: Option<&StoredTopic>) -> Option<(Uuid, u64)> {
 }
 
 impl Topic {
-    /// Takes the settings of one partition into account.
+    /// Takes the settings of one partition into account. The higher revision wins. Different settings conflict if neither is newer.
     fn merge(&mut self, found: StoredTopic) {
         match &self.stored {
             _ if self.has_conflict => {}
@@ -307,7 +307,7 @@ impl StoredTopics {
         }
     }
 
-    /// No file is created or mended for this, but the next one that is written has it.
+    /// No file is created or repaired for this, but the next one that is written has the mark.
     pub(super) fn set_replica(&mut self, partition: &TopicPartition, is_replica: bool) {
         let Some(topic) = self.get_mut(&partition.topic) else {
             return;

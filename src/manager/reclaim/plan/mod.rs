@@ -30,11 +30,11 @@ const RESERVED_REWRITE_BYTES: u64 = 256 << 10;
 
 /// What a store's journal keeps when it shrinks.
 const JOURNAL_BYTES_MIN: u64 = 16 << 10;
-/// A queue whose consumers have finished nothing for this long is not about to free a whole segment.
+/// If the consumers of a queue have finished nothing for this long, they are not about to free a whole segment.
 const QUEUE_IDLE_MS: u64 = 200;
-/// The same before a rewrite that may free only a single job.
+/// As [`QUEUE_IDLE_MS`], before a rewrite that may free only a single job.
 const URGENT_IDLE_MS: u64 = 1000;
-/// The same before a pass over a table for few new records, which rewrites all of it: a second for each megabyte, up to this.
+/// A pass over a table with few new records rewrites all of it. So consumers must be idle for a second per megabyte, up to this.
 const TABLE_IDLE_MS_MAX: u64 = 10_000;
 
 /// What to do with one log.
@@ -170,9 +170,9 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// The steps. Each has the reason for its place in the order.
+/// The steps. The comment on each gives the reason for its place in the order.
 impl Planner<'_> {
-    /// The first one that has a plan is taken.
+    /// The first step that returns a plan is taken.
     const STEPS: [fn(&Self) -> Option<Plan>; 18] = [
         Self::free_of_charge,
         Self::await_rewrite,
@@ -214,12 +214,12 @@ impl Planner<'_> {
         compact_queue(self.state.sparse(), self.budget.scale() / 8)
     }
 
-    /// Consumed records must not take the half of the limit that live ones are promised.
+    /// Half of the limit is guaranteed to live records, so consumed records must not take it.
     fn split_much_spent(&self) -> Option<Plan> {
         self.split_spent(false)
     }
 
-    /// A sender gets back what finished jobs have left, once that is worth several rewrites.
+    /// Returns the space of finished jobs to producers, once there is enough of it to justify several rewrites.
     fn compact_thin_queues(&self) -> Option<Plan> {
         self.compact_thin(self.budget.scale() / 64)
     }
@@ -232,7 +232,7 @@ impl Planner<'_> {
         self.lend()
     }
 
-    /// What finished jobs have freed may be spread over all segments, and the next job needs all of that.
+    /// The space of finished jobs may be spread over all segments, and the next job needs all of it.
     fn compact_any_queue(&self) -> Option<Plan> {
         if !self.is_urgent() {
             return None;
@@ -240,7 +240,7 @@ impl Planner<'_> {
         self.compact_thin(0)
     }
 
-    /// The same for a log that is not a store's queue.
+    /// As [`Self::compact_any_queue`], for a log that is not a store's queue.
     fn split_any_spent(&self) -> Option<Plan> {
         self.split_spent(self.is_urgent())
     }
@@ -253,7 +253,7 @@ impl Planner<'_> {
         self.lend()
     }
 
-    /// Each drop costs a checkpoint, so a few snapshots go only to avoid a refusal.
+    /// Each drop costs a checkpoint, so a few snapshots are deleted only to avoid a refusal.
     fn drop_few_snapshots(&self) -> Option<Plan> {
         self.drop_snapshots(self.gap.min(self.budget.segment_bytes() / 8))
     }
@@ -377,13 +377,13 @@ impl Planner<'_> {
             let (_, held_bytes) = log.table.and_then(|table| table.held).unwrap_or_default();
             stuck += log.spent_bytes.max(held_bytes);
         }
-        // The guarantee is for a limit. What a store has of its disk says nothing about how much is live.
+        // The guarantee applies only to a limit. A store's share of its disk says nothing about how much is live.
         let is_disk = matches!(self.budget.bound, Bound::Disk { .. });
         !is_disk && self.usage.taken.saturating_sub(stuck) <= self.budget.limit / 4 * 3
             || stuck >= self.budget.scale() / 8
     }
 
-    /// Splits off the spent records of a segment. A plain write rather waits for its consumers to finish a segment.
+    /// Splits off the spent records of a segment. An ordinary write waits instead for its consumers to finish the segment.
     fn split_spent(&self, is_urgent: bool) -> Option<Plan> {
         let is_sparse = self.is_sparse();
         let gains = self.state.free().filter_map(|(at, log)| {
@@ -416,7 +416,7 @@ impl Planner<'_> {
         run((is_needed && is_worthwhile).then_some((at, Step::Split(base, bytes))))
     }
 
-    /// At least what deleting a segment frees.
+    /// A lower bound of what deleting a segment frees.
     fn gain(&self, segment: &SegmentState) -> u64 {
         let blocks = segment.bytes.max(1).next_multiple_of(self.budget.block);
         if segment.is_active {
@@ -563,7 +563,7 @@ impl Planner<'_> {
             && !self.state.logs.iter().any(has_tombstones)
     }
 
-    /// Lets a write that brings relief use the headroom that the present segments do not need.
+    /// Lets a write that leads to freed space use the headroom that the present segments do not need.
     fn lend(&self) -> Option<Plan> {
         let granted = self.request.rank.loan()?;
         let largest = |log: &LogState| {
