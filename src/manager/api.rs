@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::compaction::Store;
+use super::compaction::Persist;
 use super::dirs::LogDir;
 use super::registry::contains;
 use super::retention::PartialBatch;
@@ -491,7 +491,7 @@ impl Manager {
     /// to clean. INVALID_CONFIG if its `cleanup.policy` has no `compact`; CLEAN_PAUSED if it is paused. If another pass runs on it, the call
     /// waits, except that a broker's partition, or any log under `klog.defaults=kafka`, fails with BUSY.
     pub fn clean(&self, log: &Arc<Log>, options: &CleanOptions<'_>) -> Result<Option<Cleaned>> {
-        let cleaned = self.compaction.clean_named(log, options, Store::Now);
+        let cleaned = self.compaction.clean_named(log, options, Persist::Now);
         self.sweep()
             .after_pass(options.pass.unwrap_or(Pass::Apply), cleaned)
     }

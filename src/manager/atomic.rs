@@ -160,7 +160,7 @@ impl Manager {
         for commits in [false, true] {
             for (at, item) in items.iter_mut().enumerate() {
                 if item.commit.is_some() == commits {
-                    self.ranked(item.part.rank, || self.prepare_item(item, &mut home))
+                    self.with_rank(item.part.rank, || self.prepare_item(item, &mut home))
                         .map_err(|e| Refusal::of((0, at), e))?;
                 }
             }
@@ -175,7 +175,7 @@ impl Manager {
         }
     }
 
-    fn ranked<T>(&self, rank: Rank, work: impl FnOnce() -> T) -> T {
+    fn with_rank<T>(&self, rank: Rank, work: impl FnOnce() -> T) -> T {
         if rank == Rank::Essential {
             self.context.essential(work)
         } else {
@@ -284,7 +284,7 @@ impl Manager {
                     batches.push(batch.iter_mut().map(|item| &mut item.part).collect());
                 }
             }
-            let stored = self.ranked(rank, || write_atomically(&mut batches, rank));
+            let stored = self.with_rank(rank, || write_atomically(&mut batches, rank));
             stored.map_err(|refusal| Refusal {
                 at: refusal
                     .at

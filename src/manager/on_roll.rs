@@ -130,7 +130,7 @@ impl OnRoll {
     }
 
     /// Applies the rule `retains_on_roll`. A failure is an event.
-    pub(super) fn keep_limits(&self, log: &Log) {
+    pub(super) fn enforce_limits(&self, log: &Log) {
         if !self.follows_rule_of(log) {
             return;
         }
@@ -233,12 +233,12 @@ impl LogListener for OnRoll {
 
     fn before_appends(&self, log: &Log) {
         if log.size_bytes() > 0 {
-            self.keep_limits(log);
+            self.enforce_limits(log);
         }
     }
 
     fn rolled(&self, log: &Log) {
-        self.keep_limits(log);
+        self.enforce_limits(log);
         self.tidy_after_roll(log);
     }
 
@@ -246,7 +246,7 @@ impl LogListener for OnRoll {
     /// pass keeps the limits if the program does not.
     fn rolled_by_program(&self, log: &Log) {
         if !self.cleaning.has_threads() || log.config().needs_retention_at(log.size_bytes()) {
-            self.keep_limits(log);
+            self.enforce_limits(log);
         }
         self.tidy_after_roll(log);
     }

@@ -115,7 +115,7 @@ impl OpenProgress {
     }
 
     /// Shares the present counters, but is not affected if this object is reused for another startup.
-    pub(super) fn own(&self) -> Self {
+    pub(super) fn detach(&self) -> Self {
         Self {
             dirs: Mutex::new(self.dirs.lock().clone()),
         }

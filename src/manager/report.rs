@@ -65,7 +65,7 @@ impl Report {
     pub(super) fn end_loading(&mut self, progress: &OpenProgress) {
         let findings = &mut self.findings;
         findings.sort_by(|a, b| (&a.dir, &a.partition).cmp(&(&b.dir, &b.partition)));
-        self.progress = progress.own();
+        self.progress = progress.detach();
     }
 
     pub(super) fn findings(&self) -> &[Finding] {

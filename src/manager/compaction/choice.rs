@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{CleanOptions, CleanedLog, Compaction, Store};
+use super::{CleanOptions, CleanedLog, Compaction, Persist};
 use crate::cleaner::examine::{Active, Examined};
 use crate::error::Result;
 use crate::log::Log;
@@ -27,12 +27,12 @@ pub(super) struct Ranking {
 }
 
 impl Ranking {
-    fn is_spent(&self, now: TimestampMs) -> bool {
+    fn is_exhausted(&self, now: TimestampMs) -> bool {
         self.next.is_empty() || now.0 >= self.expires_ms
     }
 
     fn pop(&mut self, now: TimestampMs) -> Option<TopicPartition> {
-        if self.is_spent(now) {
+        if self.is_exhausted(now) {
             return None;
         }
         self.next.pop()
@@ -88,9 +88,9 @@ impl Compaction {
     }
 
     /// Whether the next choice examines all logs.
-    pub(super) fn is_ranking_spent(&self) -> bool {
+    pub(super) fn needs_new_ranking(&self) -> bool {
         let now = self.context.clock().monotonic();
-        self.ranking.lock().is_spent(now)
+        self.ranking.lock().is_exhausted(now)
     }
 
     pub(super) fn clean_if_dirty(
@@ -101,7 +101,7 @@ impl Compaction {
     ) -> Option<CleanedLog> {
         let outcome = match self.examine_for_choice(log, options, skipped).transpose()? {
             Ok((_, examined)) if !is_dirty_enough(log, &examined, options) => return None,
-            Ok((work, examined)) => self.run_pass(log, work, examined, options, Store::Buffered),
+            Ok((work, examined)) => self.run_pass(log, work, examined, options, Persist::Buffered),
             Err(e) => Err(e),
         };
         Some(CleanedLog::new(log.partition(), outcome))
@@ -130,7 +130,7 @@ impl Compaction {
         }
         let examine = |work| {
             let examined = self.examine(log, self.dirs.cleaner_offset(log)?, Active::AsItIs)?;
-            self.repair_checkpoint(log, &examined, options, Store::Buffered)?;
+            self.repair_checkpoint(log, &examined, options, Persist::Buffered)?;
             Ok((work, examined))
         };
         let work = self.cleaning.begin(partition)?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{CleanOptions, Compaction, Roll, Store};
+use super::{CleanOptions, Compaction, Persist, Roll};
 use crate::cleaner::examine::Active;
 use crate::cleaner::split::split;
 use crate::cleaner::stats::Cleaned;
@@ -62,7 +62,7 @@ impl Compaction {
             first_dirty,
             ..unthrottled()
         };
-        let cleaned = self.clean(log, &options, Store::Now)?;
+        let cleaned = self.clean(log, &options, Persist::Now)?;
         log.remove_due(TimestampMs(i64::MAX)).map(|_| cleaned)
     }
 
@@ -73,7 +73,7 @@ impl Compaction {
             pass: Some(Pass::DryRun),
             ..unthrottled()
         };
-        self.clean(log, &options, Store::Now)
+        self.clean(log, &options, Persist::Now)
     }
 
     /// What a pass would do after a split of the segment at `base`. `position` is that of a batch, whose offset is returned too.
@@ -102,7 +102,7 @@ impl Compaction {
             pass: Some(Pass::DryRun),
             ..unthrottled()
         };
-        self.run_pass(log, work, examined, &options, Store::Now)
+        self.run_pass(log, work, examined, &options, Persist::Now)
             .map(|pass| Some((pass, next.header.base_offset)))
     }
 

@@ -104,7 +104,7 @@ impl CleanedLog {
 
 /// When a first dirty offset is written to the cleaner checkpoint.
 #[derive(Clone, Copy)]
-pub(super) enum Store {
+pub(super) enum Persist {
     Now,
     /// Together with those of other logs.
     Buffered,
@@ -157,11 +157,11 @@ impl Compaction {
         &self,
         log: &Arc<Log>,
         options: &CleanOptions<'_>,
-        store: Store,
+        persist: Persist,
     ) -> Result<Option<Cleaned>> {
         let mut options = *options;
-        self.after_others(log, options.cancel, || {
-            let cleaned = self.clean(log, &options, store);
+        self.retry_while_busy(log, options.cancel, || {
+            let cleaned = self.clean(log, &options, persist);
             if !options.is_dry() {
                 options.roll = Roll::Leave;
             }
@@ -171,7 +171,7 @@ impl Compaction {
 
     /// Repeats `attempt` while it fails because another thread works on a log with the rule `has_prompt_upkeep`. Each roll wakes the
     /// cleaner there, so a program's own call would often fail.
-    pub(in crate::manager) fn after_others<T>(
+    pub(in crate::manager) fn retry_while_busy<T>(
         &self,
         log: &Log,
         cancel: Option<CancelCheck<'_>>,
@@ -196,7 +196,7 @@ impl Compaction {
         &self,
         log: &Arc<Log>,
         options: &CleanOptions<'_>,
-        store: Store,
+        persist: Persist,
     ) -> Result<Option<Cleaned>> {
         self.check_allowed(options)?;
         log.check_open()?;
@@ -206,7 +206,7 @@ impl Compaction {
             let borrowing = log.dir_health().space().borrow(Borrower::Compaction);
             log.roll_for_upkeep()?;
             drop(borrowing);
-            self.on_roll.keep_limits(log);
+            self.on_roll.enforce_limits(log);
         }
         let mut work = self.cleaning.begin_or_fail(partition)?;
         let checkpoint = match options.first_dirty {
@@ -215,11 +215,12 @@ impl Compaction {
         };
         let examined = self.examine(log, checkpoint, options.active())?;
         if examined.cleanable.cleanable_bytes == 0 {
-            self.repair_checkpoint(log, &examined, options, store)?;
+            self.repair_checkpoint(log, &examined, options, persist)?;
             work.end()?;
             return Ok(None);
         }
-        self.run_pass(log, work, examined, options, store).map(Some)
+        self.run_pass(log, work, examined, options, persist)
+            .map(Some)
     }
 
     pub(super) fn clean_logs(
@@ -230,7 +231,7 @@ impl Compaction {
         let mut done = Vec::new();
         logs.iter().try_for_each(|log| check_compacted(log))?;
         for log in logs {
-            let outcome = match self.clean_named(log, options, Store::Buffered) {
+            let outcome = match self.clean_named(log, options, Persist::Buffered) {
                 // A log that may not be cleaned has had no pass.
                 Err(e) if e.kind() == ErrorKind::InvalidConfig => return Err(e),
                 outcome => outcome.transpose(),
@@ -272,7 +273,7 @@ impl Compaction {
         let is_counted = log.config().rules.deletes_when_consumed;
         if is_counted && erased.records > 0 && self.dirs.cleaner_offset(log)? < Some(end) {
             // The counts of a queue's records look for gaps only below this offset.
-            self.store_checkpoint(log, end, Store::Now)?;
+            self.store_checkpoint(log, end, Persist::Now)?;
         }
         drop(work);
         // The future log may also hold records that the log has lost to retention or compaction.
@@ -302,11 +303,11 @@ impl Compaction {
         })
     }
 
-    fn store_checkpoint(&self, log: &Log, offset: Offset, store: Store) -> Result<()> {
+    fn store_checkpoint(&self, log: &Log, offset: Offset, persist: Persist) -> Result<()> {
         // Once the policy has changed, only this entry shows `verify` and a backup that the gaps come from compaction.
-        self.context.essential(|| match store {
-            Store::Now => self.dirs.store_cleaner_offset(log, offset),
-            Store::Buffered => self.dirs.buffer_cleaner_offset(log, offset),
+        self.context.essential(|| match persist {
+            Persist::Now => self.dirs.store_cleaner_offset(log, offset),
+            Persist::Buffered => self.dirs.buffer_cleaner_offset(log, offset),
         })
     }
 
@@ -330,11 +331,11 @@ impl Compaction {
         log: &Log,
         examined: &Examined,
         options: &CleanOptions<'_>,
-        store: Store,
+        persist: Persist,
     ) -> Result<()> {
         if examined.rewrites_checkpoint && !options.is_dry() {
             let first_dirty = examined.cleanable.first_dirty;
-            self.store_checkpoint(log, first_dirty, store)?;
+            self.store_checkpoint(log, first_dirty, persist)?;
         }
         Ok(())
     }
@@ -353,7 +354,7 @@ impl Compaction {
         mut work: Work<'_>,
         examined: Examined,
         options: &CleanOptions<'_>,
-        store: Store,
+        persist: Persist,
     ) -> Result<Cleaned> {
         if !options.is_dry() {
             Self::take_headroom(log, &work, options.cancel)?;
@@ -421,7 +422,7 @@ impl Compaction {
         };
         // A thread that has aborted the pass is about to change the log. One that aborts later waits for the checkpoint.
         let stored = match end {
-            Some(end) if !work.watch().is_aborted() => self.store_checkpoint(log, end, store),
+            Some(end) if !work.watch().is_aborted() => self.store_checkpoint(log, end, persist),
             _ => Ok(()),
         };
         let stored = work.end().and(stored);
@@ -457,7 +458,7 @@ impl Compaction {
                     failed.insert(partition);
                 }
                 // Retention visits every log, so it runs once for each ranking.
-                Some(_) if !self.is_ranking_spent() => return Ok(true),
+                Some(_) if !self.needs_new_ranking() => return Ok(true),
                 cleaned => {
                     match self.retain_compacted() {
                         // An error would end the caller's loop while other logs are still dirty.

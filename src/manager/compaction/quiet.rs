@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::for_space::unthrottled;
-use super::{CleanOptions, Compaction, Roll, Store, was_stopped};
+use super::{CleanOptions, Compaction, Persist, Roll, was_stopped};
 use crate::cleaner::filter::Fate;
 use crate::cleaner::stats::{BatchFate, Cleaned};
 use crate::cleaner::watch::CancelCheck;
@@ -105,13 +105,13 @@ impl Compaction {
     pub(super) fn roll_quiet_logs(&self) -> bool {
         let mut has_rolled = false;
         for log in self.registry.logs() {
-            if !self.may_compact_unasked(&log) {
+            if !self.may_auto_compact(&log) {
                 continue;
             }
             let _borrowing = log.dir_health().space().borrow(Borrower::Compaction);
             match log.roll_if_overdue() {
                 Ok(is_rolled) => has_rolled |= is_rolled,
-                Err(error) => self.report_unasked(&log, &error),
+                Err(error) => self.report_if_lasting(&log, &error),
             }
         }
         has_rolled
@@ -123,13 +123,13 @@ impl Compaction {
             return;
         }
         for log in logs {
-            if self.may_compact_unasked(log)
+            if self.may_auto_compact(log)
                 && log.counts().bytes_in > 0
                 && (COMPACTED_SLACK_BYTES..=BYTES_AT_CLOSE_MAX).contains(&log.size_bytes())
                 && let Some(pass) = self.clean_if_dirty(log, &unthrottled(), &BTreeSet::new())
                 && let Err(error) = pass.outcome
             {
-                self.report_unasked(log, &error);
+                self.report_if_lasting(log, &error);
             }
         }
     }
@@ -144,7 +144,7 @@ impl Compaction {
             self.measurements.lock().paused_until_ms = 0;
         }
         compacted.unwrap_or_else(|error| {
-            self.report_unasked(&log, &error);
+            self.report_if_lasting(&log, &error);
             false
         })
     }
@@ -155,7 +155,7 @@ impl Compaction {
         logs.retain(|log| {
             log.config().rules.measures_live_data
                 && log.size_bytes() > COMPACTED_SLACK_BYTES
-                && self.may_compact_unasked(log)
+                && self.may_auto_compact(log)
         });
         let now_ms = self.context.clock().monotonic().0;
         let mut measurements = self.measurements.lock();
@@ -212,7 +212,7 @@ impl Compaction {
             cancel,
             ..CleanOptions::default()
         };
-        let Some(found) = self.clean(log, &options, Store::Now)? else {
+        let Some(found) = self.clean(log, &options, Persist::Now)? else {
             return Ok(false);
         };
         let stats = found.stats;
@@ -224,7 +224,7 @@ impl Compaction {
             && stats.records(Fate::KeepTombstone) > stats.records(Fate::KeepLatest);
         if starts_expiry || freed > remaining + COMPACTED_ROLL_BYTES_MIN {
             options.pass = None;
-            return Ok(self.clean(log, &options, Store::Now)?.is_some());
+            return Ok(self.clean(log, &options, Persist::Now)?.is_some());
         }
         let mut measurement = Measurement::of(&found, self.context.clock().monotonic().0);
         // The dry run stops early at records that are held or too young. Those may become cleanable without a new record.
@@ -240,7 +240,7 @@ impl Compaction {
     }
 
     /// The program may be about to replace the configuration of a log that it has not opened.
-    fn may_compact_unasked(&self, log: &Log) -> bool {
+    fn may_auto_compact(&self, log: &Log) -> bool {
         log.config().rules.has_prompt_upkeep
             && self.may_choose(log)
             && !self.on_roll.is_unopened(log)
@@ -248,7 +248,7 @@ impl Compaction {
     }
 
     /// A later turn tries again, so a failure that needs no remedy is not reported.
-    fn report_unasked(&self, log: &Log, error: &Error) {
+    fn report_if_lasting(&self, log: &Log, error: &Error) {
         let is_transient = was_stopped(error)
             || error.lacks_space()
             || log.is_deleted()

@@ -29,7 +29,7 @@ pub(in crate::manager) enum Limit {
     /// The log's offsets are stored as they are.
     None,
     /// The log is being truncated to `end`. Its batches then reach `batches_end`, which is lower if a batch has offsets on both sides.
-    NoneAbove { end: Offset, batches_end: Offset },
+    TruncateTo { end: Offset, batches_end: Offset },
     /// The log is being truncated to this offset, and may lose all its segments.
     RestartAt(Offset),
     /// The records below this offset are being deleted.
@@ -81,7 +81,7 @@ impl Limit {
     /// Lowers an offset to the end of the truncated log.
     fn cap(self, offset: Offset) -> Offset {
         match self {
-            Self::NoneAbove { end, .. } | Self::RestartAt(end) => offset.min(end),
+            Self::TruncateTo { end, .. } | Self::RestartAt(end) => offset.min(end),
             Self::None | Self::StartAtLeast(_) => offset,
         }
     }
@@ -90,7 +90,7 @@ impl Limit {
     fn recovery_point(self, log: &Log) -> Offset {
         let point = self.cap(log.stored_recovery_point());
         match self {
-            Self::NoneAbove { batches_end, .. } => point.min(batches_end),
+            Self::TruncateTo { batches_end, .. } => point.min(batches_end),
             Self::RestartAt(_) => point.min(log.start_offset()),
             Self::None | Self::StartAtLeast(_) => point,
         }
@@ -100,7 +100,7 @@ impl Limit {
     fn start_entry(self, log: &Log) -> Option<Offset> {
         let start = match self {
             Self::StartAtLeast(start) => log.start_offset().max(start),
-            Self::None | Self::NoneAbove { .. } | Self::RestartAt(_) => {
+            Self::None | Self::TruncateTo { .. } | Self::RestartAt(_) => {
                 self.cap(log.start_offset())
             }
         };
@@ -320,7 +320,7 @@ impl Dirs {
         change: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
         let is_truncation = (limits.iter())
-            .any(|(_, limit)| matches!(limit, Limit::NoneAbove { .. } | Limit::RestartAt(_)));
+            .any(|(_, limit)| matches!(limit, Limit::TruncateTo { .. } | Limit::RestartAt(_)));
         // Held until the logs have changed, so that no other thread checkpoints their old offsets.
         let mut listed = dir.checkpointing.lock();
         let updated = if is_truncation {

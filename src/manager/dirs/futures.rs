@@ -44,7 +44,7 @@ impl Dirs {
                 self.registry.outdate_future(partition, offset);
                 return trimmed;
             }
-            self.unmark_if_followed(partition);
+            self.unmark_if_applied(partition);
         }
         Ok(())
     }

@@ -133,7 +133,7 @@ impl MoveIntent {
     }
 
     /// Marks the old directory for deletion, and returns its new name. The caller syncs that before it clears the note.
-    pub(crate) fn put_away(
+    pub(crate) fn retire_source(
         &self,
         fs: &dyn FileSystem,
         partition: &TopicPartition,

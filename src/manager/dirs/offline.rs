@@ -64,7 +64,7 @@ impl Dirs {
     }
 
     /// Returns an offline directory that may hold a partition for which the manager has no log.
-    pub(in crate::manager) fn hiding(
+    pub(in crate::manager) fn offline_dir_for(
         &self,
         partition: &TopicPartition,
         history: History,
@@ -113,7 +113,7 @@ impl Dirs {
 
     /// Fails if a change of the log's files may be lost. A move that could be neither completed nor undone leaves its source broken, and
     /// the next startup uses the target's copy.
-    pub(in crate::manager) fn check_files_stay(&self, log: &Log) -> Result<()> {
+    pub(in crate::manager) fn check_not_superseded(&self, log: &Log) -> Result<()> {
         match self.with_second_copy(log) {
             Some(_) => log.check_not_broken(),
             None => Ok(()),
@@ -126,7 +126,7 @@ impl Dirs {
         partition: &TopicPartition,
         error: Error,
     ) -> Error {
-        match self.hiding(partition, History::Internal) {
+        match self.offline_dir_for(partition, History::Internal) {
             Some(dir) if error.kind() == ErrorKind::UnknownTopicOrPartition => {
                 let text = format!(
                     "{}, unless it is in the offline directory {}",
@@ -149,7 +149,7 @@ impl Dirs {
             let text = format!("cannot create the log {partition}: {reason}");
             Err(Error::new(ErrorKind::KafkaStorage, text).in_partition(partition.partition))
         };
-        if let Some(dir) = self.hiding(partition, history) {
+        if let Some(dir) = self.offline_dir_for(partition, history) {
             let remedy = if history == History::Unknown && !dir.unserved.contains(partition) {
                 "if the log has never existed, create it as a new log (KLOG_LOG_NEW)"
             } else {

@@ -50,7 +50,7 @@ impl Dirs {
     }
 
     /// Removes the `klog.outdated` of a log whose future log has applied the change. The caller blocks swaps.
-    pub(super) fn unmark_if_followed(&self, partition: &TopicPartition) {
+    pub(super) fn unmark_if_applied(&self, partition: &TopicPartition) {
         let Some((log, dir)) = self.online_log(partition) else {
             return;
         };
@@ -77,7 +77,7 @@ impl Dirs {
         let stored = stored.transpose()?.and_then(|parsed| parsed);
         let Some(future) = self.registry.future(partition) else {
             let _no_swap = self.registry.block_swaps();
-            self.unmark_if_followed(partition);
+            self.unmark_if_applied(partition);
             return None;
         };
         let trimmed =

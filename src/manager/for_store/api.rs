@@ -190,7 +190,7 @@ impl Manager {
         batch_bytes_max: Option<usize>,
     ) -> Result<Erased> {
         let erase = || self.compaction.erase(log, is_erased, pass, batch_bytes_max);
-        let erased = self.compaction.after_others(log, None, erase)?;
+        let erased = self.compaction.retry_while_busy(log, None, erase)?;
         // A store must no longer count the erased offsets as records.
         if log.config().may_have_gaps() && erased.records > 0 && pass != Pass::DryRun {
             self.note_gaps(log)?;

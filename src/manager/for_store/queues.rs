@@ -33,8 +33,8 @@ use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, TopicPartition};
 /// What the files of a segment take besides its records, roughly.
 pub(crate) const SEGMENT_OVERHEAD: u64 = 16 << 10;
 /// The background task checks a queue again after this time, or once it has this many more segments.
-const LOOK_INTERVAL_MS: i64 = 10_000;
-const LOOK_SEGMENTS: usize = 2;
+const CHECK_INTERVAL_MS: i64 = 10_000;
+const CHECK_SEGMENTS: usize = 2;
 
 /// A segment with both finished and unfinished records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -333,13 +333,13 @@ impl Queues {
 
     fn is_due(&self, log: &Log) -> bool {
         let count = log.segments().len();
-        if count <= LOOK_SEGMENTS || !is_compacted(log) {
+        if count <= CHECK_SEGMENTS || !is_compacted(log) {
             return false;
         }
         let now = self.context.clock().monotonic();
         let last_check = self.with_memory(log, |memory| memory.last_check);
         last_check.is_none_or(|(then, before)| {
-            now.0 - then.0 >= LOOK_INTERVAL_MS || count >= before + LOOK_SEGMENTS
+            now.0 - then.0 >= CHECK_INTERVAL_MS || count >= before + CHECK_SEGMENTS
         })
     }
 

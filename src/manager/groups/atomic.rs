@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::position::Consumed;
+use super::position::ConsumedLog;
 use super::shard::LOCAL;
 use super::{CreateOffsets, Groups, check_range};
 use crate::error::Result;
@@ -28,7 +28,7 @@ impl Groups {
         })?;
         let mut state = self.store.lock();
         state.check_not_shared()?;
-        Ok(state.home(&commit.group)?.0)
+        Ok(state.shard_of(&commit.group)?.0)
     }
 
     /// Encodes the commits of `writes` and calls `store`, while no consumed log can be truncated.
@@ -57,7 +57,7 @@ impl Groups {
                 continue;
             };
             // The write is stored, so a failure only postpones compaction.
-            if let Ok((offsets, shard)) = state.home(&commit.group)
+            if let Ok((offsets, shard)) = state.shard_of(&commit.group)
                 && shard.note_written(&offsets, done.last_offset).is_ok()
             {
                 commit.due = Self::take_due(&mut state, &commit.group);
@@ -70,7 +70,7 @@ impl Groups {
 fn encode(position: &Position, builder: &mut BatchBuilder) -> Result<()> {
     let (log, group) = (&position.log, &*position.group);
     check_range(log, group, Some(position.offset))?;
-    let identity = Consumed::new(log).identify(position.offset)?;
+    let identity = ConsumedLog::new(log).identify(position.offset)?;
     let commit = Commit {
         offset: position.offset,
         metadata: identity.map_or_else(

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::position::Consumed;
+use super::position::ConsumedLog;
 use super::shard::Entry;
 use crate::error::Result;
 use crate::format::group_file::{Content, FILE_BYTES, Slot};
@@ -87,7 +87,7 @@ impl Files {
     pub(super) fn position(
         &mut self,
         log: &Log,
-        consumed: &mut Consumed<'_>,
+        consumed: &mut ConsumedLog<'_>,
         group: &str,
         slot: &Slot,
     ) -> Result<Option<Offset>> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::files::groups_of;
 use super::locked::{LockedFile, in_use};
-use super::position::Consumed;
+use super::position::ConsumedLog;
 use super::store::State;
 use super::{CreateOffsets, Groups};
 use crate::error::Result;
@@ -23,7 +23,7 @@ impl Groups {
     /// Copies the positions in a log's group files. Returns the offsets logs that the caller should compact.
     pub(crate) fn fold(&self, log: &Log, create: &impl CreateOffsets) -> Result<Vec<Arc<Log>>> {
         let mut groups = groups_of(&**self.context.disk(), log)?;
-        groups.retain(|group| !self.is_cut_off(group));
+        groups.retain(|group| !self.lacks_online_shard(group));
         // A broker would discard an offsets log that klog has created.
         if groups.is_empty()
             || self.store.lock().is_shared()
@@ -65,7 +65,7 @@ impl Groups {
             && let Some(path) = group_files::path(&log.dir(), group)
             && let Some(file) = LockedFile::lock(self.context.disk(), &path)?
             && state.files().read(log, group)?.as_ref() == Some(&slot)
-            && let Some(identity) = Consumed::new(log).identify(position)?
+            && let Some(identity) = ConsumedLog::new(log).identify(position)?
         {
             file.commit(position, identity, slot.time, WriteDurability::Synced)?;
         }
@@ -111,10 +111,10 @@ impl Groups {
         self.check_consumer(log, group)?;
         state.check_not_shared()?;
         let Some(path) = find()? else { return Ok(()) };
-        self.dirs.check_files_stay(log)?;
+        self.dirs.check_not_superseded(log)?;
         let file = LockedFile::lock(fs, &path)?.ok_or_else(|| in_use(log, group, &path))?;
         self.copy_position(&mut state, log, group)?;
-        state.home(group)?.0.flush()?;
+        state.shard_of(group)?.0.flush()?;
         file.clear()?;
         state.files().forget(log.partition());
         remove_file_if_exists(self.context.fs(), &path).map(drop)

@@ -40,7 +40,7 @@ use crate::log::{Consumers, Cursor, CursorOptions, Log, WriteDurability};
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 use consumer::Consumer;
-use position::Consumed;
+use position::ConsumedLog;
 use shard::Change;
 pub(super) use store::State as OffsetsState;
 use store::{FailedShard, State, Store};
@@ -255,7 +255,7 @@ impl Groups {
         if let (Some(offset), WriteDurability::Synced) = (offset, durability) {
             log.flush_appended(offset)?;
         }
-        if self.is_cut_off(group) {
+        if self.lacks_online_shard(group) {
             self.commit_to_file(log, group, offset, durability)?;
             return Ok(None);
         }
@@ -317,9 +317,9 @@ impl Groups {
         }
         self.ensure_offsets_log(log, create)?;
         let mut state = self.store.lock();
-        let (offsets, shard) = state.home(group)?;
+        let (offsets, shard) = state.shard_of(group)?;
         let change = offset.map_or(Ok(Change::Keep), |offset| {
-            shard.change_to(&mut Consumed::new(log), group, offset)
+            shard.change_to(&mut ConsumedLog::new(log), group, offset)
         })?;
         shard.append(&offsets, log.partition(), group, change, notes)?;
         Ok((offsets, Self::take_due(&mut state, group).is_some()))
@@ -348,7 +348,7 @@ impl Groups {
         group: &str,
         offset: Option<Offset>,
     ) -> Result<Arc<Log>> {
-        let (offsets, shard) = state.home(group)?;
+        let (offsets, shard) = state.shard_of(group)?;
         if let Some(offset) = offset
             && self.dirs.all().len() > 1
             && offsets.dir().parent() != log.dir().parent()
@@ -356,7 +356,7 @@ impl Groups {
             // That directory may be offline after a power cut, when a position beyond the log end would have to be lowered.
             log.flush_appended(offset)?;
         }
-        let mut consumed = Consumed::new(log);
+        let mut consumed = ConsumedLog::new(log);
         let position = offset.map(|offset| (&mut consumed, offset));
         shard.write(&offsets, log.partition(), group, position)?;
         Ok(offsets)
@@ -365,7 +365,7 @@ impl Groups {
     /// Returns the offsets log of `group` if it is due for compaction, which the caller must then run.
     #[must_use]
     fn take_due(state: &mut State, group: &str) -> Option<Arc<Log>> {
-        let (offsets, shard) = state.home(group).ok()?;
+        let (offsets, shard) = state.shard_of(group).ok()?;
         let threshold = OBSOLETE_BYTES_MAX.min(offsets.obsolete_bytes_max());
         shard.take_due(threshold, &offsets)
     }
@@ -428,7 +428,7 @@ impl Groups {
             return;
         }
         let mut state = self.store.lock();
-        if state.has_offline_partition() || self.dir_hiding_offsets(&state).is_some() {
+        if state.has_offline_partition() || self.offline_dir_for_offsets(&state).is_some() {
             state.add_created_without_offsets(partition);
         }
     }

@@ -4,7 +4,7 @@
 //! another process does. That file takes precedence over the offsets log, and is copied into it once its directory is back (`fold`).
 
 use super::locked::{LockedFile, in_use};
-use super::position::Consumed;
+use super::position::ConsumedLog;
 use super::store::State;
 use super::{Groups, check_range};
 use crate::error::{Error, ErrorKind, Result};
@@ -19,29 +19,29 @@ use crate::types::{Offset, TimestampMs, TopicPartition};
 
 impl Groups {
     /// Returns the offline directory that may hold the offsets log, if the manager has none.
-    pub(super) fn dir_hiding_offsets(&self, state: &State) -> Option<&LogDir> {
+    pub(super) fn offline_dir_for_offsets(&self, state: &State) -> Option<&LogDir> {
         if !state.is_empty() {
             return None;
         }
         self.dirs
-            .hiding(&TopicPartition::new(OFFSETS_TOPIC, 0), History::Internal)
+            .offline_dir_for(&TopicPartition::new(OFFSETS_TOPIC, 0), History::Internal)
     }
 
     /// Whether an offline directory keeps the group's commits from the offsets log.
-    pub(super) fn is_cut_off(&self, group: &str) -> bool {
+    pub(super) fn lacks_online_shard(&self, group: &str) -> bool {
         if self.dirs.are_all_online() {
             return false;
         }
         let mut state = self.store.lock();
         if state.is_empty() {
-            return self.dir_hiding_offsets(&state).is_some();
+            return self.offline_dir_for_offsets(&state).is_some();
         }
         !state.is_online_for(group)
     }
 
     /// Fails if the offsets log may be in a directory that could not be opened.
     pub(super) fn check_offsets_found(&self, state: &State) -> Result<()> {
-        let Some(dir) = self.dir_hiding_offsets(state) else {
+        let Some(dir) = self.offline_dir_for_offsets(state) else {
             return Ok(());
         };
         dir.health().check().map_err(|e| {
@@ -96,7 +96,7 @@ impl Groups {
         check_range(log, group, offset)?;
         let health = log.dir_health();
         health.check()?;
-        self.dirs.check_files_stay(log)?;
+        self.dirs.check_not_superseded(log)?;
         let offset = offset.unwrap_or(Offset::NONE);
         let committed = self.write_file(&mut state, log, group, offset, durability);
         // The log may have been deleted meanwhile.
@@ -127,7 +127,7 @@ impl Groups {
         if is_first {
             with_space(&|| file.allocate())?;
         }
-        let identity = Consumed::new(log).identify(offset)?.ok_or_else(|| {
+        let identity = ConsumedLog::new(log).identify(offset)?.ok_or_else(|| {
             let text = format!("the directory of {} is offline or missing", log.partition());
             Error::new(ErrorKind::KafkaStorage, text)
         })?;

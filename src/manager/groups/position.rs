@@ -14,12 +14,12 @@ use crate::types::{Offset, TimestampMs};
 ///
 /// The caller holds the store's lock, which excludes truncation, and has replayed the commits. The identity of a read-only
 /// log is therefore at least as new as they are.
-pub(super) struct Consumed<'l> {
+pub(super) struct ConsumedLog<'l> {
     log: &'l Log,
     identity: Option<Arc<LogIdentity>>,
 }
 
-impl<'l> Consumed<'l> {
+impl<'l> ConsumedLog<'l> {
     pub(super) fn new(log: &'l Log) -> Self {
         Self {
             log,

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Weak};
 
-use super::position::Consumed;
+use super::position::ConsumedLog;
 use crate::config::LogConfig;
 use crate::error::{Error, Result};
 use crate::format::builder::{BatchBuilder, BatchOptions};
@@ -150,7 +150,7 @@ impl Shard {
         partition: &TopicPartition,
         limit: Option<(&Log, Offset)>,
     ) -> Result<()> {
-        let mut limit = limit.map(|(consumed, limit)| (Consumed::new(consumed), limit));
+        let mut limit = limit.map(|(consumed, limit)| (ConsumedLog::new(consumed), limit));
         let mut changes = Vec::new();
         for (group, entry) in self.table.get(partition).into_iter().flatten() {
             let Some((consumed, limit)) = &mut limit else {
@@ -252,7 +252,7 @@ impl Shard {
         if record.is_control {
             let commits = self.pending.remove(&producer).unwrap_or_default();
             if control::parse_key(record.key)?.control_type == control::COMMIT {
-                self.complete(commits);
+                self.apply_transaction(commits);
             }
             return Ok(());
         }
@@ -290,7 +290,7 @@ impl Shard {
     }
 
     /// Applies a committed transaction. The order of the records decides, not that of the markers, as in compaction.
-    fn complete(&mut self, commits: Table) {
+    fn apply_transaction(&mut self, commits: Table) {
         for (partition, groups) in commits {
             for (group, Entry { commit, at, .. }) in groups {
                 let known = self.get(&partition, &group);
@@ -363,7 +363,7 @@ impl Shard {
         log: &Log,
         partition: &TopicPartition,
         group: &str,
-        position: Option<(&mut Consumed<'_>, Offset)>,
+        position: Option<(&mut ConsumedLog<'_>, Offset)>,
     ) -> Result<()> {
         let mut notes = self.notes.tombstones(partition, group);
         notes.retain(|(number, _)| ![MARKS, MEMBERSHIP].contains(number) || position.is_none());
@@ -375,7 +375,7 @@ impl Shard {
 
     pub(super) fn change_to(
         &mut self,
-        consumed: &mut Consumed<'_>,
+        consumed: &mut ConsumedLog<'_>,
         group: &str,
         offset: Offset,
     ) -> Result<Change> {

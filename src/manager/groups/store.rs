@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 
 use super::GroupOffset;
 use super::files::Files;
-use super::position::Consumed;
+use super::position::ConsumedLog;
 use super::shard::Shard;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_file::Slot;
@@ -139,7 +139,7 @@ impl Consumers for Store {
         }
         let position = state.logged_position(log, group)?;
         if position.is_some() && !log.is_followed() {
-            let (offsets, _) = state.home(group)?;
+            let (offsets, _) = state.shard_of(group)?;
             drop(state);
             offsets.essential(|| offsets.flush())?;
         }
@@ -244,7 +244,7 @@ impl State {
     }
 
     /// The up-to-date partition that stores a group.
-    pub(super) fn home(&mut self, group: &str) -> Result<(Arc<Log>, &mut Shard)> {
+    pub(super) fn shard_of(&mut self, group: &str) -> Result<(Arc<Log>, &mut Shard)> {
         let number = partition_for_group(group, self.partitions()?);
         let place = || format!("group {group} is stored in {OFFSETS_TOPIC}-{number}");
         if let Some(failed) = self.failed.get(&number) {
@@ -277,7 +277,7 @@ impl State {
             });
         }
         let is_in_file = self.file_position(log, group)?.is_some();
-        let (_, shard) = self.home(group)?;
+        let (_, shard) = self.shard_of(group)?;
         let commit = shard
             .get(log.partition(), group)
             .filter(|entry| !is_in_file && Some(entry.commit.offset) == position);
@@ -315,7 +315,7 @@ impl State {
 
     /// The position for the commit that was just read from a group's file.
     fn slot_position(&mut self, log: &Log, group: &str, slot: &Slot) -> Result<Option<Offset>> {
-        let mut consumed = Consumed::new(log);
+        let mut consumed = ConsumedLog::new(log);
         let Some(position) = self.files.position(log, &mut consumed, group, slot)? else {
             return Ok(None);
         };
@@ -344,7 +344,7 @@ impl State {
         if self.logged_position(log, group)?.is_none() {
             return Ok(None);
         }
-        let (_, shard) = self.home(group)?;
+        let (_, shard) = self.shard_of(group)?;
         let entry = shard.get(log.partition(), group);
         Ok(entry.map(|entry| entry.commit.time))
     }
@@ -354,7 +354,12 @@ impl State {
         if self.is_empty() {
             return None;
         }
-        let commit = &self.home(group).ok()?.1.get(log.partition(), group)?.commit;
+        let commit = &self
+            .shard_of(group)
+            .ok()?
+            .1
+            .get(log.partition(), group)?
+            .commit;
         matches!(commit.metadata, Metadata::Text(_)).then_some(commit.time)
     }
 
@@ -365,11 +370,11 @@ impl State {
         group: &str,
         position: Option<Offset>,
     ) -> Result<bool> {
-        let (_, shard) = self.home(group)?;
+        let (_, shard) = self.shard_of(group)?;
         let entry = shard.get(log.partition(), group);
         Ok(match (entry.map(|entry| &entry.commit), position) {
             (Some(commit), Some(offset)) if commit.offset == offset => {
-                let now = Consumed::new(log).identify(offset)?;
+                let now = ConsumedLog::new(log).identify(offset)?;
                 shard.check_intact(entry).is_ok()
                     && matches!(&commit.metadata, Metadata::Identity(then) if Some(&**then) == now.as_ref())
             }
@@ -384,7 +389,7 @@ impl State {
 
     /// Whether the partition that stores a group can be written.
     pub(super) fn is_online_for(&mut self, group: &str) -> bool {
-        self.home(group)
+        self.shard_of(group)
             .is_ok_and(|(offsets, _)| offsets.is_online())
     }
 
@@ -394,11 +399,11 @@ impl State {
             return Ok(None);
         }
         let broker = self.broker;
-        let (_, shard) = self.home(group)?;
+        let (_, shard) = self.shard_of(group)?;
         let entry = shard.get(log.partition(), group);
         shard.check_intact(entry)?;
         entry.map_or(Ok(None), |entry| {
-            Consumed::new(log).position(group, entry, shard.is_only_copy(broker))
+            ConsumedLog::new(log).position(group, entry, shard.is_only_copy(broker))
         })
     }
 
@@ -445,7 +450,7 @@ impl State {
             for (partition, groups) in shard.table() {
                 let index = logs.binary_search_by(|log| log.partition().cmp(partition));
                 let log = index.ok().map(|index| &*logs[index]);
-                let mut consumed = log.map(Consumed::new);
+                let mut consumed = log.map(ConsumedLog::new);
                 for (group, entry) in groups {
                     if only.is_some_and(|only| only != group)
                         || !may_store(number, Some(group))

@@ -122,7 +122,7 @@ impl Lifecycle {
         let config = self.topics.config();
         let candidate = |dir: &LogDir| Candidate {
             logs: homes.iter().filter(|home| dir.is_parent_of(home)).count(),
-            is_live: dir.is_online(),
+            is_online: dir.is_online(),
             is_cordoned: config.broker.is_cordoned(dir.path()),
         };
         let order = by_preference(&dirs.iter().map(candidate).collect::<Vec<_>>());
@@ -225,14 +225,14 @@ impl Lifecycle {
         MoveIntent::clear_left(fs, dir, partition).map_err(|e| dir.record_error(e))?;
         let existed = has_entry(fs, path);
         let is_current = path == dir.partition_path(partition);
-        let mut is_made = false;
+        let mut was_created = false;
         let create = |_| {
             check_topic_case(fs, dir.path(), &partition.topic)?;
             dir.health().space().check_new_log()?;
             dir.health().write_postponed(fs)?;
             let made = fs.create_dir(path);
             // A call that fails may still have created it.
-            is_made = made.is_ok() || exists(fs, path).unwrap_or(true);
+            was_created = made.is_ok() || exists(fs, path).unwrap_or(true);
             made?;
             // Nothing is known about the files in a directory that appeared after startup, so they are recovered (manager.md 3.4).
             let entries = fs.list(path)?;
@@ -259,7 +259,7 @@ impl Lifecycle {
         };
         let may_remain = match existed {
             Ok(true) => true,
-            _ => is_made && !self.remove_new_dir(dir, path, partition),
+            _ => was_created && !self.remove_new_dir(dir, path, partition),
         };
         if may_remain && is_current {
             dir.unserved().add(partition);

@@ -24,7 +24,7 @@ impl Lifecycle {
             self.dirs.check_single(&log)?;
             logs.push(log);
         }
-        self.topics.store_outside(partitions)?;
+        self.topics.sync_surviving_settings(partitions)?;
         self.dirs.all().iter().try_for_each(|dir| {
             let here: Vec<_> = logs.iter().filter(|log| dir.holds(log)).collect();
             self.delete_from(dir, &here)

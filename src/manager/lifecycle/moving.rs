@@ -329,12 +329,14 @@ impl Lifecycle {
         self.registry.remove_future(partition);
         from.unserved().add(partition);
         // Before the next append, which a reader in another process would miss while the old directory has its name.
-        let removed = self.context.essential(|| intent.put_away(fs, partition));
+        let removed = self
+            .context
+            .essential(|| intent.retire_source(fs, partition));
         drop((no_commits, frozen));
         to.emit(EventKind::Moved, partition);
         let removed = removed.map_err(failed)?;
         self.context
-            .essential(|| self.leave(from, log, &intent, &removed))
+            .essential(|| self.clean_up_source(from, log, &intent, &removed))
     }
 
     /// Copies the offsets of consumers in other processes. Until the result is dropped, their commits wait to see where the log is.
@@ -358,7 +360,13 @@ impl Lifecycle {
     }
 
     /// Removes a log from the directory that it has moved out of, where it was renamed to `removed`.
-    fn leave(&self, from: &LogDir, log: &Log, intent: &MoveIntent, removed: &Path) -> Result<()> {
+    fn clean_up_source(
+        &self,
+        from: &LogDir,
+        log: &Log,
+        intent: &MoveIntent,
+        removed: &Path,
+    ) -> Result<()> {
         let (fs, partition) = (self.context.fs(), log.partition());
         let failed = |e| from.record_error(e);
         // The log has moved, so each step runs even if an earlier one fails.

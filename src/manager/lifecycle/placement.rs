@@ -5,7 +5,7 @@
 pub(super) struct Candidate {
     /// The number of current and future logs in it.
     pub(super) logs: usize,
-    pub(super) is_live: bool,
+    pub(super) is_online: bool,
     pub(super) is_cordoned: bool,
 }
 
@@ -15,7 +15,7 @@ pub(super) struct Candidate {
 pub(super) fn by_preference(candidates: &[Candidate]) -> Vec<usize> {
     let live = || {
         let all = candidates.iter().enumerate();
-        all.filter(|(_, candidate)| candidate.is_live)
+        all.filter(|(_, candidate)| candidate.is_online)
     };
     let mut open: Vec<(usize, &Candidate)> = live()
         .filter(|(_, candidate)| !candidate.is_cordoned)
@@ -34,9 +34,9 @@ mod tests {
     fn order(candidates: &[(usize, bool, bool)]) -> Vec<usize> {
         let candidates: Vec<_> = candidates
             .iter()
-            .map(|&(logs, is_live, is_cordoned)| Candidate {
+            .map(|&(logs, is_online, is_cordoned)| Candidate {
                 logs,
-                is_live,
+                is_online,
                 is_cordoned,
             })
             .collect();

@@ -26,7 +26,7 @@ impl Lifecycle {
             .load_again(&failed)
             .map_err(|e| e.in_partition(partition.partition))
             .inspect_err(|e| self.registry.fail_again(&failed, e))?;
-        let log = self.serve(Arc::new(log))?;
+        let log = self.register_loaded(Arc::new(log))?;
         if let Some(text) = self.dirs.trim_as_marked(&log) {
             self.context.emit(EventKind::Repaired, |event| Event {
                 partition: Some(partition.clone()),
@@ -78,7 +78,7 @@ impl Lifecycle {
 
     /// Registers a log that has loaded. Its old checkpoint entries may claim more than was found, so they are rewritten
     /// before any append.
-    fn serve(&self, log: Arc<Log>) -> Result<Arc<Log>> {
+    fn register_loaded(&self, log: Arc<Log>) -> Result<Arc<Log>> {
         let mut update = self.registry.update();
         self.context.check_open()?;
         update.clear_failure(&log, || match self.dirs.of(&log) {

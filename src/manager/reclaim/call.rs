@@ -64,7 +64,7 @@ pub(super) struct Call<'a> {
     /// False once a split has found the disk full, and the write can no longer be refused. Ordinary segments are then deleted whole.
     pub(super) may_split: bool,
     /// For each log, how many steps have changed nothing.
-    pub(super) idle_steps: BTreeMap<TopicPartition, u32>,
+    pub(super) noop_steps: BTreeMap<TopicPartition, u32>,
     /// The logs on which a survey or a step has failed. The call leaves them alone.
     pub(super) failures: BTreeMap<TopicPartition, Error>,
 }
@@ -78,7 +78,7 @@ impl<'a> Call<'a> {
             has_acted: false,
             has_tried_futures: false,
             may_split: true,
-            idle_steps: BTreeMap::new(),
+            noop_steps: BTreeMap::new(),
             failures: BTreeMap::new(),
         }
     }
@@ -129,7 +129,7 @@ impl<'a> Call<'a> {
 
     /// Whether `step` is a split that the call can skip if the disk is full, and delete the whole segment instead. That is never done to
     /// an oversized segment from before the limit was set: it may hold most of the log, so losing it is worse than a late refusal.
-    pub(super) fn may_do_without(&self, step: Step, log: &LogState) -> bool {
+    pub(super) fn is_optional_split(&self, step: Step, log: &LogState) -> bool {
         let (Step::Split(base, _), Some(budget)) = (step, self.budget) else {
             return false;
         };
@@ -139,12 +139,12 @@ impl<'a> Call<'a> {
         self.has_losses() && log.segments.iter().any(is_ordinary)
     }
 
-    pub(super) fn is_met(&self) -> bool {
-        self.is_met_at(self.usage())
+    pub(super) fn has_space(&self) -> bool {
+        self.has_space_at(self.usage())
     }
 
     /// `usage` is the result of [`Self::usage`].
-    pub(super) fn is_met_at(&self, usage: Option<Usage>) -> bool {
+    pub(super) fn has_space_at(&self, usage: Option<Usage>) -> bool {
         match self.shortage {
             Shortage::Limit(_) | Shortage::Topic(_) => usage.is_none(),
             Shortage::OwnLimit(log) => log.check_own_limit(self.need.request.bytes).is_ok(),

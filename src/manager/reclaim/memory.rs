@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
-use super::tombstones::Counted;
+use super::tombstones::TombstoneCount;
 use crate::error::Result;
 use crate::log::Log;
 use crate::types::{Offset, TimestampMs, TopicPartition};
@@ -39,7 +39,7 @@ pub(super) struct LogMemory {
     settled: Option<(TimestampMs, Offset)>,
     tombstone_bytes: u64,
     /// The last count of all its tombstones.
-    pub(super) counted: Option<Counted>,
+    pub(super) counted: Option<TombstoneCount>,
     /// For a queue, how far its consumers had come at the last survey, and when a survey last found that changed.
     progress: Option<Progress>,
     progressed_at: Option<TimestampMs>,

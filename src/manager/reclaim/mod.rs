@@ -50,7 +50,7 @@ use survey::Survey;
 pub(crate) use survey::keeper_of;
 
 /// A step changes nothing if its log has changed since the survey. After this many, a call leaves the log alone.
-const IDLE_STEPS_MAX: u32 = 3;
+const NOOP_STEPS_MAX: u32 = 3;
 
 enum Verdict {
     Retry(Rank),
@@ -135,7 +135,7 @@ impl Reclaim {
     }
 
     /// Removes the files that only wait for `file.delete.delay.ms`. Returns whether the directory has shrunk.
-    fn remove_waiting(&self, dir: &LogDir) -> bool {
+    fn remove_deleted_files(&self, dir: &LogDir) -> bool {
         let space = dir.health().space();
         let before = space.removals();
         self.dirs.remove_waiting_files(dir);
@@ -149,12 +149,12 @@ impl Reclaim {
         }
         let mut has_removed = false;
         for log in self.registry.logs() {
-            if log.key_files().is_present() && call.covers(&log) && !call.is_met() {
+            if log.key_files().is_present() && call.covers(&log) && !call.has_space() {
                 has_removed |= log.key_files().discard();
                 call.has_acted |= has_removed;
             }
         }
-        if call.is_met() {
+        if call.has_space() {
             return;
         }
         let fs = self.context.fs();
@@ -174,14 +174,14 @@ impl Reclaim {
         memory.forget_deleted();
         self.context.check_writable()?;
         // Another thread may have freed space meanwhile.
-        if !call.is_met() {
+        if !call.has_space() {
             call.has_acted |= match call.shortage {
-                Shortage::Disk => self.dirs.online().any(|dir| self.remove_waiting(dir)),
-                _ => call.dir().is_some_and(|dir| self.remove_waiting(dir)),
+                Shortage::Disk => self.dirs.online().any(|dir| self.remove_deleted_files(dir)),
+                _ => call.dir().is_some_and(|dir| self.remove_deleted_files(dir)),
             };
             self.remove_key_files(call);
         }
-        while !call.is_met() {
+        while !call.has_space() {
             self.context.check_writable()?;
             call.dir().map_or(Ok(()), |dir| dir.health().check())?;
             let mut logs = self.registry.logs();
@@ -268,7 +268,7 @@ impl Reclaim {
             has_losses: call.has_losses(),
         };
         let usage = call.usage();
-        (!call.is_met_at(usage)).then_some((state, usage))
+        (!call.has_space_at(usage)).then_some((state, usage))
     }
 
     fn survey(&self, log: &Arc<Log>, call: &mut Call<'_>, memory: &mut Memory) -> LogState {
@@ -300,12 +300,12 @@ impl Reclaim {
         if let Some(error) = failure {
             state.keeper = Keeper::Failure(error.to_string());
         }
-        let idle_steps = call.idle_steps.get(partition).copied().unwrap_or(0);
+        let noop_steps = call.noop_steps.get(partition).copied().unwrap_or(0);
         // On a full disk a write fails at once, and two moves must not wait for each other.
         let cannot_wait =
             || matches!(call.shortage, Shortage::Disk) || self.cleaning.is_held_by_caller();
         if failure.is_some()
-            || idle_steps >= IDLE_STEPS_MAX
+            || noop_steps >= NOOP_STEPS_MAX
             || state.availability == Availability::Busy && cannot_wait()
         {
             state.availability = Availability::Paused;
@@ -350,7 +350,7 @@ impl Reclaim {
             return Ok(());
         };
         let memory = memory.of(log);
-        survey.find_parts(budget, memory)?;
+        survey.find_candidates(budget, memory)?;
         if &*partition.topic == OFFSETS_TOPIC {
             // Commits compact their own log, but only once it reaches into the headroom.
             let (bytes, clean) = (survey.state.bytes(), memory.clean_bytes());
@@ -388,7 +388,7 @@ impl Reclaim {
     ) -> Result<()> {
         for (at, step) in steps {
             let log = &logs[at];
-            if matches!(step, Step::DeleteOldest(_)) && call.is_met() {
+            if matches!(step, Step::DeleteOldest(_)) && call.has_space() {
                 break;
             }
             let roll_bytes = call.budget.map_or(0, Budget::roll_bytes);
@@ -404,10 +404,10 @@ impl Reclaim {
                         losses.note();
                     }
                 }
-                Ok(false) => *call.idle_steps.entry(log.partition().clone()).or_default() += 1,
+                Ok(false) => *call.noop_steps.entry(log.partition().clone()).or_default() += 1,
                 // Another thread has the log, and the next plan waits for it.
                 Err(e) if is_log_taken(&e) => break,
-                Err(e) if e.lacks_space() && call.may_do_without(step, &state.logs[at]) => {
+                Err(e) if e.lacks_space() && call.is_optional_split(step, &state.logs[at]) => {
                     call.may_split = false;
                     break;
                 }
@@ -420,8 +420,8 @@ impl Reclaim {
                 }
                 // A full disk has no space for the rewrite, which is no fault of the log.
                 Err(e) if matches!(step, Step::CompactQueue(..)) && e.lacks_space() => {
-                    call.idle_steps
-                        .insert(log.partition().clone(), IDLE_STEPS_MAX);
+                    call.noop_steps
+                        .insert(log.partition().clone(), NOOP_STEPS_MAX);
                 }
                 // The cleaner has reported it, and the log can still lose whole segments.
                 Err(_)

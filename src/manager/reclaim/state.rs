@@ -156,7 +156,7 @@ impl LogState {
 
 impl State {
     /// The logs on which a step can run now, with their indexes.
-    pub(super) fn free(&self) -> impl Iterator<Item = (usize, &LogState)> + Clone {
+    pub(super) fn available(&self) -> impl Iterator<Item = (usize, &LogState)> + Clone {
         self.logs
             .iter()
             .enumerate()
@@ -165,7 +165,7 @@ impl State {
 
     /// The sparse segments of those logs.
     pub(super) fn sparse(&self) -> impl Iterator<Item = (usize, Sparse)> + Clone {
-        self.free()
+        self.available()
             .flat_map(|(at, log)| log.sparse.iter().map(move |sparse| (at, *sparse)))
     }
 

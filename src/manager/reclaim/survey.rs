@@ -100,7 +100,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Finds what is spent, deletable and splittable under a budget.
-    pub(super) fn find_parts(&mut self, budget: Budget, memory: &LogMemory) -> Result<()> {
+    pub(super) fn find_candidates(&mut self, budget: Budget, memory: &LogMemory) -> Result<()> {
         let is_ring = self.deletes() && self.config.deletes_when_full();
         match budget.bound {
             // Another program may take whatever is freed on a disk, so unread records would be lost for nothing.
@@ -135,7 +135,7 @@ impl<'a> Survey<'a> {
     }
 
     /// The first offset with a timestamp of the last `ms`.
-    fn first_younger(&self, ms: i64) -> Result<Option<Offset>> {
+    fn first_newer_than(&self, ms: i64) -> Result<Option<Offset>> {
         let since = TimestampMs(self.log.now().0.saturating_sub(ms).max(0));
         let found = unless_corrupt(self.log.offset_for_timestamp(TimeTarget::At(since)))?;
         Ok(found.map(|found| found.offset))
@@ -166,7 +166,7 @@ impl<'a> Survey<'a> {
                 && rules.age.is_none()
                 && may_expire
             {
-                let young = self.first_younger(ms)?.unwrap_or(Offset::MAX);
+                let young = self.first_newer_than(ms)?.unwrap_or(Offset::MAX);
                 let kept_from = young.min(self.log.first_dead_job());
                 if kept_from < first.end {
                     below = below.max(kept_from);
@@ -194,7 +194,7 @@ impl<'a> Survey<'a> {
             (bound, self.state.keeper) = (stable, Keeper::Transaction(stable));
         }
         if lag_ms > 0
-            && let Some(young) = self.first_younger(lag_ms - 1)?
+            && let Some(young) = self.first_newer_than(lag_ms - 1)?
             && young < bound
         {
             (bound, self.state.keeper) = (young, Keeper::Lag(lag_ms));

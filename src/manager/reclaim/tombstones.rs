@@ -19,7 +19,7 @@ use crate::types::Offset;
 
 /// The bytes of a log's tombstones, when it had this end and size.
 #[derive(Clone, Copy)]
-pub(super) struct Counted {
+pub(super) struct TombstoneCount {
     end: Offset,
     log_bytes: u64,
     tombstone_bytes: u64,
@@ -76,7 +76,7 @@ pub(super) fn renew_reserve(dir: &LogDir, logs: &[Arc<Log>], memory: &mut Memory
         let (end, log_bytes) = (log.end_offset(), log.info().bytes);
         let counted = &mut memory.of(log).counted;
         if counted.is_none_or(|known| (known.end, known.log_bytes) != (end, log_bytes)) {
-            *counted = Some(Counted {
+            *counted = Some(TombstoneCount {
                 end,
                 log_bytes,
                 // A log that cannot be read may have any number.

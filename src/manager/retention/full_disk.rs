@@ -35,7 +35,7 @@ impl Retention {
         attempt: impl Fn() -> Result<Deleted>,
     ) -> Result<Deleted> {
         let limit = || log.expired_under(config).map(|expired| expired.log_start);
-        self.freeing(log, |freed| {
+        self.run_deletion(log, |freed| {
             loop {
                 match attempt() {
                     Err(e) if e.is_no_space() && self.free_more(log, limit()?, freed)? => {}
@@ -60,7 +60,7 @@ impl Retention {
         attempt: impl Fn() -> Result<Offset>,
     ) -> Result<Offset> {
         let pause = || self.cleaning.hold(log.partition());
-        self.freeing(log, |freed| {
+        self.run_deletion(log, |freed| {
             while let Err(error) = attempt() {
                 let free_more = |_paused| self.free_more(log, target, freed);
                 if !error.is_no_space() || !pause().and_then(free_more)? {
@@ -85,7 +85,11 @@ impl Retention {
     }
 
     /// Runs a deletion. If the disk was full, releases the space at once and writes what had to wait.
-    fn freeing<T>(&self, log: &Log, delete: impl FnOnce(&mut Freed) -> Result<T>) -> Result<T> {
+    fn run_deletion<T>(
+        &self,
+        log: &Log,
+        delete: impl FnOnce(&mut Freed) -> Result<T>,
+    ) -> Result<T> {
         let mut freed = Freed::default();
         let outcome = log.spilling(|| delete(&mut freed));
         let Some(dir) = self.dirs.of(log).filter(|dir| dir.is_online()) else {

@@ -59,7 +59,7 @@ pub struct Retained {
 
 /// Keeps the cleaner away from a log. An append that needs retention waits for the end of work, but not for the end of a pause.
 #[expect(dead_code, reason = "the guards are only dropped")]
-enum Turn<'a> {
+enum CleanerGuard<'a> {
     Work(Work<'a>),
     Pause(Paused<'a>),
 }
@@ -102,9 +102,9 @@ impl Retention {
             }
             // The policy may change to `compact` meanwhile, so the cleaner is excluded. A busy log waits for the next pass.
             if is_prompt {
-                return Ok(self.cleaning.begin(partition)?.map(Turn::Work));
+                return Ok(self.cleaning.begin(partition)?.map(CleanerGuard::Work));
             }
-            Ok(self.cleaning.try_hold(partition)?.map(Turn::Pause))
+            Ok(self.cleaning.try_hold(partition)?.map(CleanerGuard::Pause))
         })
     }
 

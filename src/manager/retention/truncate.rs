@@ -55,13 +55,13 @@ impl Retention {
         let segments = log.segments();
         let left = segments.floor(target).map_or(target, |s| s.base_offset());
         self.lower_cleaner_offset(log, left)?;
-        let mut limit = Limit::NoneAbove {
+        let mut limit = Limit::TruncateTo {
             end: target,
             batches_end: log.end_after_truncation(target)?,
         };
         if segments.floor(target).is_none() {
             limit = Limit::RestartAt(target);
-            self.empty_above(log, target)?;
+            self.empty_if_start_above(log, target)?;
         } else if target < log.start_offset() {
             // Otherwise a crash after the stored start offset is lowered would bring the deleted records back.
             self.restart(log, log.start_offset(), || log.truncate_deleted(target))?;
@@ -88,7 +88,7 @@ impl Retention {
         self.with_future(log, Offset::ZERO, || {
             let _paused = self.cleaning.hold(log.partition())?;
             self.lower_cleaner_offset(log, target)?;
-            self.empty_above(log, start.map_or(target, |start| start.min(target)))?;
+            self.empty_if_start_above(log, start.map_or(target, |start| start.min(target)))?;
             self.restart(log, target, || log.truncate_fully(target, start))?;
             // A start above the new segment's base needs an entry. Written any earlier, it would have hidden some of the old records.
             match self.dirs.of(log) {
@@ -170,7 +170,7 @@ impl Retention {
 
     /// Empties a log that is about to restart at `target`, below its start offset. The stored start offset is lowered first,
     /// which would otherwise bring back the deleted records that the first segment still holds.
-    fn empty_above(&self, log: &Arc<Log>, target: Offset) -> Result<()> {
+    fn empty_if_start_above(&self, log: &Arc<Log>, target: Offset) -> Result<()> {
         let start = log.start_offset();
         let first = log.segments().first().map(|first| first.base_offset());
         let has_deleted = first.is_some_and(|first| first < start);

@@ -83,7 +83,9 @@ pub(super) fn load(
     let load = |job: Job| {
         let place = dirs[job.dir].place(&job.partition, &job.path);
         let outcome = context.open_log(place, &job.options).map_err(|e| {
-            let link = e.is_not_found().then(|| dangling(context.fs(), &job.path));
+            let link = e
+                .is_not_found()
+                .then(|| link_error(context.fs(), &job.path));
             link.flatten().unwrap_or(e)
         });
         (job, outcome)
@@ -165,7 +167,7 @@ fn load_all(
 }
 
 /// Returns the error for a partition directory that is a dangling symbolic link.
-fn dangling(fs: &dyn FileSystem, path: &Path) -> Option<Error> {
+fn link_error(fs: &dyn FileSystem, path: &Path) -> Option<Error> {
     let dir = path.parent()?;
     let entries = fs.list(dir).ok()?;
     let entry = entries.iter().find(|entry| path.ends_with(&entry.name))?;
@@ -173,7 +175,7 @@ fn dangling(fs: &dyn FileSystem, path: &Path) -> Option<Error> {
 }
 
 fn is_gone(fs: &dyn FileSystem, path: &Path) -> bool {
-    !exists(fs, path).unwrap_or(true) && dangling(fs, path).is_none()
+    !exists(fs, path).unwrap_or(true) && link_error(fs, path).is_none()
 }
 
 #[cfg(test)]

@@ -186,7 +186,7 @@ impl Plan<'_> {
                 stray.display()
             ));
         }
-        let removed = intent.put_away(fs, &old.partition)?;
+        let removed = intent.retire_source(fs, &old.partition)?;
         dir.sync()?;
         self.deletions.schedule(dir, removed, Weak::new());
         Ok(format!(

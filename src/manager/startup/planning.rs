@@ -158,7 +158,7 @@ pub(super) fn read_topics(
     let mut seen = HashSet::new();
     let problems = current().filter_map(|job| Some((job, topics.problem(&job.partition)?)));
     let distinct = problems.filter(|(_, text)| seen.insert(text.clone()));
-    report_some(distinct, report);
+    report_capped(distinct, report);
     for topic in config.topics() {
         topics.accept_passed(topic, config)?;
     }
@@ -188,12 +188,12 @@ pub(super) fn read_topics(
                 unmanaged.push((job, text));
             }
         }
-        report_some(unmanaged.into_iter(), report);
+        report_capped(unmanaged.into_iter(), report);
     }
     Ok(topics)
 }
 
-fn report_some<'j>(mut found: impl Iterator<Item = (&'j Job, String)>, report: &mut Report) {
+fn report_capped<'j>(mut found: impl Iterator<Item = (&'j Job, String)>, report: &mut Report) {
     let mut add = |(job, text): (&Job, String)| {
         report.add(FindingKind::Config, log_in(&job.path, &job.partition), text);
     };

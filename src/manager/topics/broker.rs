@@ -171,7 +171,7 @@ impl BrokerView {
         match &self.metadata {
             Metadata::NoBroker => BrokerTopic::None,
             Metadata::Absent | Metadata::Unusable(_) => {
-                BrokerTopic::Unknown(self.doubt(topic, None))
+                BrokerTopic::Unknown(self.explain_mismatch(topic, None))
             }
             Metadata::Intact {
                 topics,
@@ -223,7 +223,7 @@ impl BrokerView {
     }
 
     /// Explains why the metadata does not describe a log of this topic.
-    pub(super) fn doubt(&self, topic: &str, topic_id: Option<Uuid>) -> String {
+    pub(super) fn explain_mismatch(&self, topic: &str, topic_id: Option<Uuid>) -> String {
         match &self.metadata {
             Metadata::NoBroker | Metadata::Absent => format!(
                 "the broker's {CLUSTER_METADATA_TOPIC}-0 was not found (set metadata.log.dir if it is elsewhere)"

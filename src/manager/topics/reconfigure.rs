@@ -29,7 +29,7 @@ impl Topics {
             self.cleaning.set_rate(&after.broker);
             self.apply_config(topics, logs.values());
             for log in logs.values() {
-                self.restate_manager_keys(topics, logs, &log.partition().topic);
+                self.update_manager_keys(topics, logs, &log.partition().topic);
             }
             let expiration_ms = after.broker.producer_id_expiration_ms;
             if expiration_ms != before.broker.producer_id_expiration_ms {
@@ -56,18 +56,18 @@ impl Topics {
         if changed.is_some() {
             // This fails only if the manager is closing.
             let _ = self.reconfigure(Some(topic), |topics, logs| {
-                self.restate_manager_keys(topics, logs, topic);
+                self.update_manager_keys(topics, logs, topic);
                 Ok(())
             });
         }
     }
 
     /// A failure must not fail the caller, which may need the log to free space. The log's next flush tries again, and returns it.
-    fn restate_manager_keys(&self, topics: &mut StoredTopics, logs: &Logs, topic: &str) {
+    fn update_manager_keys(&self, topics: &mut StoredTopics, logs: &Logs, topic: &str) {
         let keys = self.manager_keys(topic);
         if let Some(settings) = keys.and_then(|keys| topics.with_manager_keys(topic, keys))
             && let Some(known) = topics.get_mut(topic)
-            && known.restate(settings).is_ok()
+            && known.set_settings(settings).is_ok()
         {
             for log in partitions_of(logs, topic) {
                 let _ = self.store_settings(topics, log);
@@ -90,7 +90,7 @@ impl Topics {
                 && let Some(known) = topics.get_mut(topic)
             {
                 let settings = known.replaced(overrides, &after);
-                self.restate(topics, logs, topic, settings)?;
+                self.set_settings(topics, logs, topic, settings)?;
             }
             self.config.store(Arc::new(after));
             self.apply_config(topics, partitions_of(logs, topic));
@@ -131,7 +131,7 @@ impl Topics {
             settings.declared = declared.or(settings.declared);
             let settings = settings.altered(set, delete)?;
             let after = config.with_topic(topic, &settings.overrides)?;
-            self.restate(topics, logs, topic, settings)?;
+            self.set_settings(topics, logs, topic, settings)?;
             // A topic that was passed no configuration stays so, because passing one makes a log that was found on disk inherit limits.
             if config.purpose() == Purpose::Program && config.overrides_for(topic).is_some() {
                 self.config.store(Arc::new(after));
@@ -157,7 +157,7 @@ impl Topics {
                 store_groups: groups.to_vec(),
                 ..known.settings()
             };
-            self.restate(topics, logs, topic, settings)
+            self.set_settings(topics, logs, topic, settings)
         })
     }
 
@@ -193,7 +193,7 @@ impl Topics {
 
     /// Ensures that a partition other than the `deleted` ones stores each topic's latest settings. A deletion frees space, so
     /// it proceeds without space or descriptors, and the next flush tries again.
-    pub(crate) fn store_outside(&self, deleted: &[TopicPartition]) -> Result<()> {
+    pub(crate) fn sync_surviving_settings(&self, deleted: &[TopicPartition]) -> Result<()> {
         let deleted: BTreeSet<_> = deleted.iter().collect();
         let names: BTreeSet<_> = deleted.iter().map(|partition| &partition.topic).collect();
         let logs = self.registry.read();
@@ -251,7 +251,7 @@ impl Topics {
     }
 
     /// Stores a topic's settings in all its partitions. After a failure the old settings are stored again, or the error says that they are not.
-    fn restate(
+    fn set_settings(
         &self,
         topics: &mut StoredTopics,
         logs: &Logs,
@@ -266,11 +266,11 @@ impl Topics {
         }
         let before = known.settings();
         let keeps_change =
-            |log: &Arc<Log>| log.is_online() && self.dirs.check_files_stay(log).is_ok();
+            |log: &Arc<Log>| log.is_online() && self.dirs.check_not_superseded(log).is_ok();
         if settings != before && !partitions_of(logs, topic).any(keeps_change) {
-            partitions_of(logs, topic).try_for_each(|log| self.dirs.check_files_stay(log))?;
+            partitions_of(logs, topic).try_for_each(|log| self.dirs.check_not_superseded(log))?;
         }
-        known.restate(settings)?;
+        known.set_settings(settings)?;
         // A partition in an offline directory catches up at the next open, provided that another one has the change.
         let is_online = |log: &Log| self.dirs.of(log).is_some_and(LogDir::is_online);
         let any_online = partitions_of(logs, topic).any(|log| is_online(log));
@@ -291,7 +291,7 @@ impl Topics {
         let (Err(error), Some(known)) = (&stored, topics.get_mut(topic)) else {
             return stored;
         };
-        known.restate(before)?;
+        known.set_settings(before)?;
         // After a failure the log's next flush tries again. One partition with the newest revision is enough.
         let restored = reachable().filter(|log| self.store_settings(topics, log).is_ok());
         if restored.count() > 0 || !is_replaced {

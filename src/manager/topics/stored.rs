@@ -132,7 +132,7 @@ impl Topic {
     }
 
     /// Makes `settings` the topic's, in memory. Corrupt and conflicting files may be overwritten from now on.
-    pub(super) fn restate(&mut self, settings: TopicSettings) -> Result<()> {
+    pub(super) fn set_settings(&mut self, settings: TopicSettings) -> Result<()> {
         if self.is_lost() || settings != self.settings() {
             let (id, revision) = match version(self.stored.as_ref()) {
                 Some((id, revision @ 1..)) => (id, revision.saturating_add(1)),
@@ -278,7 +278,7 @@ impl StoredTopics {
             return Err(Error::new(ErrorKind::InvalidPartitions, text));
         }
         if topic.members.is_empty() {
-            topic.restate(initial)?;
+            topic.set_settings(initial)?;
         }
         let member = Member {
             log_id,
@@ -383,7 +383,7 @@ impl StoredTopics {
             && let Some(topic) = self.get_mut(name)
             && let Some(passed) = config.overrides_for(name)
         {
-            topic.restate(topic.replaced(passed, config))?;
+            topic.set_settings(topic.replaced(passed, config))?;
         }
         Ok(())
     }
@@ -490,7 +490,8 @@ impl StoredTopics {
             )),
             (Provenance::MetadataAbsent | Provenance::MetadataDisagrees, _) => Some(format!(
                 "{}; only limits stated for a topic apply",
-                self.broker.doubt(&partition.topic, member.topic_id)
+                self.broker
+                    .explain_mismatch(&partition.topic, member.topic_id)
             )),
             (Provenance::Created | Provenance::Found, _) => None,
         }

@@ -85,7 +85,7 @@ pub(super) fn without_headroom(state: &State) -> Plan {
         .sparse()
         .filter(|(_, sparse)| sparse.kept() <= RESERVED_REWRITE_BYTES)
         .map(|(at, sparse)| (at, sparse.with_spent_as_finished()));
-    free_of_charge(state, 1)
+    free_without_rewrite(state, 1)
         .or_else(|| compact_queue(small, u64::MAX))
         .or_else(|| state.has_busy_log().then_some(Plan::Wait))
         .unwrap_or_else(|| Plan::Refuse(state.explain(0, RAISE_LIMIT)))
@@ -110,9 +110,9 @@ pub(super) fn segment_bytes(budget: Budget, active: u64, deletes: bool) -> u64 {
 }
 
 /// The steps that need no space and lose nothing that a reader may still want.
-fn free_of_charge(state: &State, wanted: u64) -> Option<Plan> {
+fn free_without_rewrite(state: &State, wanted: u64) -> Option<Plan> {
     let each = |step, applies: fn(&LogState) -> bool| {
-        let logs = state.free().filter(|(_, log)| applies(log));
+        let logs = state.available().filter(|(_, log)| applies(log));
         run(logs.map(|(at, _)| (at, step)))
     };
     each(Step::Expire, |log| log.has_expired)
@@ -130,7 +130,7 @@ fn compact_queue(
 
 fn delete_spent(state: &State, wanted: u64) -> Option<Plan> {
     let mut all = Vec::new();
-    for (at, log) in state.free() {
+    for (at, log) in state.available() {
         for (nth, segment) in log.below(log.spent_below).iter().enumerate() {
             all.push((nth, at, segment));
         }
@@ -174,7 +174,7 @@ impl<'a> Planner<'a> {
 impl Planner<'_> {
     /// The first step that returns a plan is taken.
     const STEPS: [fn(&Self) -> Option<Plan>; 18] = [
-        Self::free_of_charge,
+        Self::free_without_rewrite,
         Self::await_rewrite,
         Self::drop_many_snapshots,
         Self::compact_sparse_queues,
@@ -195,8 +195,8 @@ impl Planner<'_> {
     ];
 
     /// A little more than the gap saves a plan for each small segment.
-    fn free_of_charge(&self) -> Option<Plan> {
-        free_of_charge(self.state, self.gap.max(self.budget.segment_bytes() / 4))
+    fn free_without_rewrite(&self) -> Option<Plan> {
+        free_without_rewrite(self.state, self.gap.max(self.budget.segment_bytes() / 4))
     }
 
     /// The files of a running rewrite inflate the gap.
@@ -314,7 +314,10 @@ impl Planner<'_> {
     }
 
     fn drop_snapshots(&self, least: u64) -> Option<Plan> {
-        let logs = self.state.free().filter(|(_, log)| log.slack.snapshots > 0);
+        let logs = self
+            .state
+            .available()
+            .filter(|(_, log)| log.slack.snapshots > 0);
         let total: u64 = logs.clone().map(|(_, log)| log.slack.snapshots).sum();
         if total < least {
             return None;
@@ -324,7 +327,7 @@ impl Planner<'_> {
 
     /// The compacted logs that have changed since their last pass, with their new and their clean bytes.
     fn changed(&self) -> impl Iterator<Item = (usize, u64, u64)> + Clone {
-        self.state.free().filter_map(|(at, log)| {
+        self.state.available().filter_map(|(at, log)| {
             let table = log.table.filter(|table| table.has_changed)?;
             Some((at, table.dirty_bytes, table.clean_bytes))
         })
@@ -371,9 +374,9 @@ impl Planner<'_> {
     }
 
     /// Whether so much is stuck in partly used segments that refusing a write could break the guarantee for half of the limit.
-    fn is_sparse(&self) -> bool {
+    fn has_much_stuck(&self) -> bool {
         let mut stuck = 0;
-        for (_, log) in self.state.free() {
+        for (_, log) in self.state.available() {
             let (_, held_bytes) = log.table.and_then(|table| table.held).unwrap_or_default();
             stuck += log.spent_bytes.max(held_bytes);
         }
@@ -385,18 +388,18 @@ impl Planner<'_> {
 
     /// Splits off the spent records of a segment. An ordinary write waits instead for its consumers to finish the segment.
     fn split_spent(&self, is_urgent: bool) -> Option<Plan> {
-        let is_sparse = self.is_sparse();
-        let gains = self.state.free().filter_map(|(at, log)| {
+        let has_much_stuck = self.has_much_stuck();
+        let gains = self.state.available().filter_map(|(at, log)| {
             let first = log.segments.first().filter(|first| first.can_split)?;
             let gain = log.spent_bytes.saturating_sub(self.split_cost(first));
-            let is_worthwhile = is_sparse && log.spent_bytes >= first.bytes / 16
+            let is_worthwhile = has_much_stuck && log.spent_bytes >= first.bytes / 16
                 || is_urgent && self.has_room_to_split(first);
             let split = Step::Split(first.base, log.spent_bytes);
             (gain > 0 && is_worthwhile).then_some((gain, at, split))
         });
         let total: u64 = gains.clone().map(|(gain, ..)| gain).sum();
         let tables: u64 = self.changed().map(|(_, dirty, clean)| dirty + clean).sum();
-        if total + tables + self.deletable() + self.oversize() < self.gap {
+        if total + tables + self.deletable() + self.excess_headroom() < self.gap {
             return None;
         }
         let (_, at, step) = gains.max_by_key(|(gain, ..)| *gain)?;
@@ -405,13 +408,13 @@ impl Planner<'_> {
 
     /// Splits off the records of a compacted segment that precede a group's position, a transaction or the compaction lag.
     fn split_held(&self) -> Option<Plan> {
-        let logs = self.state.free();
+        let logs = self.state.available();
         let parts = logs.filter_map(|(at, log)| Some((at, log.table?.held?)));
         let (at, (base, bytes)) = parts.max_by_key(|(_, (_, bytes))| *bytes)?;
         let cost = 2 * self.budget.roll_bytes();
         // The split may free nothing, so its files must stay out of the headroom.
         let fits = self.usage.taken + cost <= self.usage.ceiling(Rank::Relief { loan: 0 }, 0);
-        let is_needed = self.is_sparse() || self.request.rank != Rank::Plain;
+        let is_needed = self.has_much_stuck() || self.request.rank != Rank::Plain;
         let is_worthwhile = bytes > cost && (fits || bytes >= self.budget.segment_bytes() / 2);
         run((is_needed && is_worthwhile).then_some((at, Step::Split(base, bytes))))
     }
@@ -429,7 +432,7 @@ impl Planner<'_> {
     /// What the deleting topics can free.
     fn deletable(&self) -> u64 {
         self.state
-            .free()
+            .available()
             .flat_map(|(_, log)| log.below(log.deletable_below))
             .map(|segment| self.gain(segment))
             .sum()
@@ -452,7 +455,7 @@ impl Planner<'_> {
     }
 
     /// The headroom that is no longer needed once the large segments are split.
-    fn oversize(&self) -> u64 {
+    fn excess_headroom(&self) -> u64 {
         let headroom = |is_splittable| {
             let mut largest = self.request.rewrite;
             for (bytes, at, segment) in self.large() {
@@ -473,9 +476,9 @@ impl Planner<'_> {
         if self.state.logs.iter().any(is_busy) {
             return Some(Plan::Wait);
         }
-        let oversize = self.oversize();
-        let mut wanted = self.gap.saturating_sub(oversize);
-        if self.gap == 0 || wanted > 0 && self.deletable() < wanted + self.kept_for_later() {
+        let excess_headroom = self.excess_headroom();
+        let mut wanted = self.gap.saturating_sub(excess_headroom);
+        if self.gap == 0 || wanted > 0 && self.deletable() < wanted + self.deletion_margin() {
             return None;
         }
         let mut ends = BTreeMap::new();
@@ -495,7 +498,7 @@ impl Planner<'_> {
         let remains =
             |at, segment: &SegmentState| ends.get(&at).is_none_or(|end| *end <= segment.base);
         let large = self.large().filter(|(_, at, segment)| {
-            oversize > 0 && self.may_split(*at, segment) && remains(*at, segment)
+            excess_headroom > 0 && self.may_split(*at, segment) && remains(*at, segment)
         });
         match large.max_by_key(|(bytes, ..)| *bytes) {
             Some((_, at, segment)) => run([(at, Step::Split(segment.base, segment.bytes))]),
@@ -507,7 +510,7 @@ impl Planner<'_> {
 
     /// What must remain deletable. The write is checked again with its exact size and after each roll, and must not be refused
     /// then. So its first deletion leaves this much, and the later ones may use it.
-    fn kept_for_later(&self) -> u64 {
+    fn deletion_margin(&self) -> u64 {
         if self.state.has_losses {
             return 0;
         }
@@ -543,7 +546,7 @@ impl Planner<'_> {
         };
         let mut heads: BinaryHeap<_> = self
             .state
-            .free()
+            .available()
             .filter_map(|(at, log)| entry(at, 0, log.bytes()))
             .collect();
         std::iter::from_fn(move || {
