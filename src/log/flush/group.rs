@@ -10,9 +10,9 @@ use crate::io::sync::{Mutex, MutexGuard};
 use crate::io::{Bell, Deadline, Stopwatch};
 
 /// The longest time to wait for other threads. After a slow sync, they may never come back.
-const GATHER_MAX: Duration = Duration::from_millis(10);
+const WAIT_MAX: Duration = Duration::from_millis(10);
 /// The largest number of threads to wait for. Further threads append during the sync, and share the next one.
-const GATHERED_MAX: usize = 16;
+const GROUP_SIZE_MAX: usize = 16;
 
 /// The threads that wait for a flush of a log.
 #[derive(Debug, Default)]
@@ -31,15 +31,14 @@ struct State {
     size: usize,
     /// The size of the group at the end of the last flush, including its leader.
     last_size: usize,
-    /// The duration of the last flush.
-    last_took: Duration,
+    last_duration: Duration,
 }
 
 /// The right to flush for the group. Dropping it ends the flush, and wakes the other threads.
 #[derive(Debug)]
 pub(crate) struct Leader<'a> {
     group: &'a FlushGroup,
-    began: Stopwatch,
+    stopwatch: Stopwatch,
 }
 
 impl FlushGroup {
@@ -59,12 +58,12 @@ impl FlushGroup {
         let mut state = self.state.lock();
         state.size += 1;
         // The time at which this thread becomes the leader, unless another thread is the leader by then.
-        let leads_at = if state.size >= state.last_size.min(GATHERED_MAX) {
+        let leads_at = if state.size >= state.last_size.min(GROUP_SIZE_MAX) {
             // The group is complete.
             Deadline::AT_ONCE
         } else if state.size == 1 {
             // Only the first thread waits with a timeout. It becomes the leader if the group does not fill up in time.
-            Deadline::within((state.last_took / 2).min(GATHER_MAX))
+            Deadline::within((state.last_duration / 2).min(WAIT_MAX))
         } else {
             Deadline::NEVER
         };
@@ -79,12 +78,12 @@ impl FlushGroup {
                 state.has_leader = true;
                 return Some(Leader {
                     group: self,
-                    began: Stopwatch::start(),
+                    stopwatch: Stopwatch::start(),
                 });
             }
             // The signal is read before the unlock, so a flush that ends in between still ends the sleep.
-            let heard = self.ended.listen();
-            MutexGuard::unlocked(&mut state, || self.ended.sleep(heard, until));
+            let ticket = self.ended.listen();
+            MutexGuard::unlocked(&mut state, || self.ended.sleep(ticket, until));
         }
         None
     }
@@ -92,7 +91,7 @@ impl FlushGroup {
 
 impl Drop for Leader<'_> {
     fn drop(&mut self) {
-        let took = Duration::from_nanos(self.began.elapsed_ns());
+        let duration = Duration::from_nanos(self.stopwatch.elapsed_ns());
         let mut state = self.group.state.lock();
         debug_assert!(
             state.has_leader && state.size > 0,
@@ -104,7 +103,7 @@ impl Drop for Leader<'_> {
             ended: state.ended + 1,
             size: 0,
             last_size: state.size,
-            last_took: took,
+            last_duration: duration,
         };
         drop(state);
         self.group.ended.ring();
@@ -155,12 +154,12 @@ mod tests {
         let group = FlushGroup::default();
         {
             let mut state = group.state.lock();
-            (state.last_size, state.last_took) = (64, Duration::from_hours(1));
+            (state.last_size, state.last_duration) = (64, Duration::from_hours(1));
         }
-        let began = Stopwatch::start();
+        let stopwatch = Stopwatch::start();
         assert!(group.join(|| false).is_some());
         assert_eq!(group.state.lock().last_size, 1);
-        let waited = Duration::from_nanos(began.elapsed_ns());
+        let waited = Duration::from_nanos(stopwatch.elapsed_ns());
         assert!(waited < Duration::from_mins(1), "{waited:?}");
     }
 

@@ -35,7 +35,7 @@ use crate::types::{Offset, TimestampMs};
 pub(crate) use group::FlushGroup;
 
 /// The delay before a scheduled flush that failed is tried again.
-const RETRY_MS_MIN: i64 = 100;
+const RETRY_DELAY_MS: i64 = 100;
 
 /// Decides and runs the flushes of a log.
 #[derive(Debug)]
@@ -47,7 +47,6 @@ pub(super) struct Flusher {
     group: FlushGroup,
     /// When a flush last raised the recovery point, or the log was opened, in monotonic time.
     last_flush: AtomicI64,
-    /// Whether a flush is scheduled.
     is_scheduled: AtomicBool,
     /// Caches that the log is neither new nor inherited, because finding that out takes the append lock.
     has_durable_dir: AtomicBool,
@@ -100,8 +99,8 @@ impl Flusher {
         self.guard(Some(Held::enter(Level::Flush)))
     }
 
-    /// Takes the flush lock in order to *freeze* the log: to make all changes wait, as a move to another directory does. The lock order is
-    /// not checked, because a move also takes the flush lock of the log's copy.
+    /// Takes the flush lock in order to freeze the log. The lock order is not checked, because a move also takes the flush lock of the
+    /// log's copy.
     pub(super) fn lock_to_freeze(&self) -> FlushGuard<'_> {
         self.guard(None)
     }
@@ -121,15 +120,15 @@ impl Flusher {
             if is_done() && !self.has_unsynced_entries() {
                 return Ok(());
             }
-            // `join` returns `None` once another thread has flushed and `is_done` is true. That says nothing about the directory entries:
-            // for an empty new log, `is_done` is always true. So the loop checks them again.
+            // After another thread's flush the loop checks the directory entries again, because `is_done` is always true for an empty new
+            // log.
             if let Some(leader) = self.group.join(is_done) {
                 break leader;
             }
         };
         let flush = self.lock();
         self.local.health().check()?;
-        flush.sync_new_or_inherited()?;
+        flush.sync_dir_if_new_or_inherited()?;
         self.sync_properties()?;
         if is_done() {
             return Ok(());
@@ -182,7 +181,7 @@ impl Flusher {
     #[inline]
     pub(super) fn schedule_after_append(&self, config: &LogConfig) {
         if !self.is_scheduled.load(Ordering::SeqCst) {
-            self.schedule_under(config);
+            self.schedule_as_configured(config);
         }
     }
 
@@ -194,12 +193,12 @@ impl Flusher {
         if !self.local.is_read_only()
             && self.published.recovery_point() < self.published.end_offset()
         {
-            self.schedule_under(config);
+            self.schedule_as_configured(config);
         }
     }
 
     #[inline]
-    fn schedule_under(&self, config: &LogConfig) {
+    fn schedule_as_configured(&self, config: &LogConfig) {
         if config.has_default_flush {
             self.schedule(self.local.shared().syncs().default_delay_ms());
         } else if config.flush_ms < i64::MAX {
@@ -227,8 +226,8 @@ impl Flusher {
             Ok(()) if config.has_default_flush && has_records => self.writer.lock().uncount_sync(),
             Ok(()) => {}
             Err(e) if e.took_dir_offline() => {}
-            Err(_) if config.has_default_flush => self.schedule_under(&config),
-            Err(_) => self.schedule(RETRY_MS_MIN),
+            Err(_) if config.has_default_flush => self.schedule_as_configured(&config),
+            Err(_) => self.schedule(RETRY_DELAY_MS),
         }
         flushed
     }
@@ -272,7 +271,7 @@ impl Flusher {
         }
         let flush = self.lock();
         self.local.check_open()?;
-        flush.sync_new_or_inherited()
+        flush.sync_dir_if_new_or_inherited()
     }
 
     /// Whether the log is new or inherited from a killed owner, and has not been flushed since.
@@ -291,8 +290,7 @@ impl Flusher {
     pub(super) fn sync_inherited_dir(&self) -> Result<()> {
         let is_synced = self.has_durable_dir.load(Ordering::SeqCst)
             || self.has_synced_inherited_dir.load(Ordering::SeqCst);
-        // `lock` waits while the log is frozen, and could deadlock: the move that has frozen the log may be waiting for the caller.
-        // `lock_frozen` does not wait for the freeze to end.
+        // `lock` could deadlock: a move that has frozen the log may be waiting for the caller.
         if !is_synced && self.writer.lock_frozen().sync_state().is_inherited() {
             self.local.check_has_dir()?;
             self.local.sync_dir().map_err(|e| self.record_failure(e))?;
@@ -301,8 +299,8 @@ impl Flusher {
         Ok(())
     }
 
-    /// Writes a *summary* of the active segment, if one is due: its indexes and a producer snapshot. With a summary, recovery can skip the
-    /// synced part of a large segment. The summary is made durable together with the records that it covers.
+    /// Writes a summary of the active segment (`writer/summary.rs`), if one is due. It is made durable together with the records that it
+    /// covers.
     pub(super) fn summarize(&self) -> Result<()> {
         let Some(summary) = self.writer.lock().summarize()? else {
             return Ok(());
@@ -329,70 +327,63 @@ impl Flusher {
     /// Returns false if the flush has already stored the file. Also returns false if `content` is shorter than the old content: the
     /// provisional file is overwritten in place, so the end of the old content would remain.
     pub(super) fn amend_new_properties(&self, content: &[u8]) -> bool {
-        // The mutex of the properties is not held while `has_unsynced_entries` takes the append lock. A flush may store the file
-        // meanwhile, so the `match` checks `file.is_new` again.
-        let is_provisional = self
-            .unsynced_properties
-            .lock()
-            .as_ref()
-            .is_some_and(|file| file.is_new);
+        // This mutex must not be held while `has_unsynced_entries` takes the append lock.
+        let is_provisional = matches!(&*self.unsynced_properties.lock(), Some(file) if file.is_new);
         let awaits_first_flush = is_provisional && self.has_unsynced_entries();
+        // A flush may have stored the file meanwhile, so it is checked again.
         let mut unsynced = self.unsynced_properties.lock();
-        match unsynced.as_mut() {
-            Some(file)
-                if awaits_first_flush && file.is_new && file.content.len() <= content.len() =>
-            {
-                content.clone_into(&mut file.content);
-                true
-            }
-            _ => false,
+        let Some(file) = unsynced.as_mut() else {
+            return false;
+        };
+        if !awaits_first_flush || !file.is_new || content.len() < file.content.len() {
+            return false;
         }
+        content.clone_into(&mut file.content);
+        true
     }
 
     /// Stores the deferred `klog.properties`, if there is one.
     pub(super) fn sync_properties(&self) -> Result<()> {
         let mut unsynced = self.unsynced_properties.lock();
-        if let Some(file) = unsynced.as_ref()
-            && !self.local.is_deleted()
-        {
-            let store = || file.store(self.local.fs(), &self.local.dir());
-            // An essential write may use the space that the directory has reserved.
-            match self.local.shared().spaces().essential(store) {
-                // `spill::is_allowed` is true on a thread that is loading the log or freeing space, as retention does. That work must not
-                // itself depend on free space, so the file stays deferred.
-                Err(e) if e.is_no_space() && spill::is_allowed() => return Ok(()),
-                stored => stored.map_err(|e| self.local.record_error(e))?,
-            }
-            *unsynced = None;
+        let Some(file) = unsynced.as_ref() else {
+            return Ok(());
+        };
+        if self.local.is_deleted() {
+            return Ok(());
         }
+        let store = || file.store(self.local.fs(), &self.local.dir());
+        if let Err(error) = self.local.shared().spaces().essential(store) {
+            // A thread that is loading the log or freeing space must not depend on free space, so the file stays deferred.
+            if error.is_no_space() && spill::is_allowed() {
+                return Ok(());
+            }
+            return Err(self.local.record_error(error));
+        }
+        *unsynced = None;
         Ok(())
     }
 
     /// Shuts the log down cleanly. If that fails, the log is closed nevertheless, and the next startup recovers it.
     pub(super) fn close(&self) -> Result<()> {
-        let prepared = {
-            let mut writer = self.writer.lock();
-            // The log is already closed or deleted.
-            if self.local.check_open().is_err() {
-                return Ok(());
-            }
-            let is_writable = writer.check_writable();
-            // Appends fail from here on, so the final flush cannot miss one.
-            self.local.mark_closed();
-            self.published.wake_all();
-            // `only_changes` returns the changed files of the active segment if nothing else can be unsynced, and otherwise `None`.
-            is_writable
-                .and_then(|()| writer.finish_active())
-                .and_then(|()| writer.only_changes())
-        };
-        // After the syncs, `store_for_close` writes the leader epochs and a producer snapshot.
-        let store = |changes: Option<FileChanges>| {
-            self.lock().sync_for_close(changes)?;
-            self.writer.lock().store_for_close(changes.is_some())
-        };
-        prepared
-            .and_then(store)
-            .map_err(|e| self.local.record_error(e))
+        self.try_close().map_err(|e| self.local.record_error(e))
+    }
+
+    fn try_close(&self) -> Result<()> {
+        let mut writer = self.writer.lock();
+        // The log is already closed or deleted.
+        if self.local.check_open().is_err() {
+            return Ok(());
+        }
+        let writable = writer.check_writable();
+        // Appends fail from here on, so the final flush cannot miss one.
+        self.local.mark_closed();
+        self.published.wake_all();
+        writable?;
+        writer.finish_active()?;
+        let changes = writer.changes_if_only_appended()?;
+        drop(writer);
+        self.lock().sync_for_close(changes)?;
+        self.writer.lock().store_for_close(changes.is_some())
     }
 
     fn record_failure(&self, error: Error) -> Error {
@@ -410,22 +401,23 @@ impl FlushGuard<'_> {
     /// both cases.
     fn sync_for_close(&self, changes: Option<FileChanges>) -> Result<()> {
         self.local.health().check()?;
-        self.sync_entries()?;
+        self.sync_dir_entries()?;
         self.sync_properties()?;
-        // Syncs the rolled segments, and removes the roll marker (the file that tells recovery which of them may be unsynced).
-        self.stop_deferring()?;
+        self.sync_rolled_and_remove_marker()?;
         let Some(changes) = changes else {
             self.raise_recovery_point(self.sync_active(Segment::sync_all)?);
             return Ok(());
         };
-        // The `.log` file needs a sync if it was shortened, or if it has unflushed records.
         if changes.has_truncated || self.published.recovery_point() < self.published.end_offset() {
             self.raise_recovery_point(self.sync_active(sync_records)?);
         }
         let active = Arc::clone(self.writer.lock().active());
-        let mut written = changes.written_indexes();
-        let synced = written.try_for_each(|kind| active.sync_index_file(kind));
-        synced.map_err(|e| self.record_failure(e))
+        for kind in changes.written_indexes() {
+            active
+                .sync_index_file(kind)
+                .map_err(|e| self.record_failure(e))?;
+        }
+        Ok(())
     }
 
     /// Runs `sync` on the active segment. Returns the log end offset that the sync covers, which includes the appends that ran while
@@ -433,42 +425,38 @@ impl FlushGuard<'_> {
     fn sync_active(&self, sync: fn(&Segment) -> Result<()>) -> Result<Offset> {
         let (end, active) = {
             let mut writer = self.writer.lock();
-            // The writer uses the frequency of syncs to decide whether to preallocate zeros for the next appends.
             writer.count_sync();
             (writer.end(), Arc::clone(writer.active()))
         };
         let synced = self.local.shared().monitor().time_flush(|| sync(&active));
         synced.map_err(|e| self.record_failure(e))?;
         let health = self.local.health();
-        match health.check_still_owns(&active.path(SegmentFileKind::Log)) {
-            // The synced file is no longer at its path, or the directory has another owner. A restart would not find the records, so
-            // the directory goes offline. The guard excludes the two cases in which klog has renamed the file itself: the log is
-            // deleted, or it is not writable because a truncation has failed halfway.
-            Err(e) if !self.local.is_deleted() && self.writer.lock().check_writable().is_ok() => {
-                Err(health.fail(e))
-            }
-            _ => Ok(end),
+        // If the synced file is no longer at its path, or the directory has another owner, a restart would not find the records. But
+        // klog itself has renamed the file if the log is deleted, or is not writable because a truncation has failed halfway.
+        if let Err(error) = health.check_still_owns(&active.path(SegmentFileKind::Log))
+            && !self.local.is_deleted()
+            && self.writer.lock().check_writable().is_ok()
+        {
+            return Err(health.fail(error));
         }
+        Ok(end)
     }
 
-    /// Syncs the directory entries if the log is new or inherited.
-    pub(super) fn sync_new_or_inherited(&self) -> Result<()> {
+    pub(super) fn sync_dir_if_new_or_inherited(&self) -> Result<()> {
         if self.has_unsynced_entries() {
-            self.sync_entries()
-        } else {
-            Ok(())
+            self.sync_dir_entries()?;
         }
+        Ok(())
     }
 
     /// Syncs the directory entries that are not durable, and the producer snapshot of the last roll. Appends continue.
-    fn sync_entries(&self) -> Result<()> {
+    fn sync_dir_entries(&self) -> Result<()> {
         self.local.check_has_dir()?;
         // The configuration of a new or inherited log is stored before its directory is synced.
         if self.has_unsynced_entries() {
             self.sync_properties()?;
         }
         let mut writer = self.writer.lock();
-        // `None` means that no sync is due. Otherwise `sync` says why one is, and `snapshot` is the unsynced producer snapshot, if any.
         let begun = writer.begin_entry_sync();
         let Some((sync, snapshot)) = begun.map_err(|e| self.record_failure(e))? else {
             return Ok(());

@@ -1,8 +1,6 @@
-//! The syncs of a roll. A *synchronous* roll waits for the sync of the old segment. A *deferred* roll starts the new segment at once, and
-//! leaves the old one unsynced for now. The syncs run under the flush lock, and release the append lock while they wait for the disk.
+//! The syncs of a roll. The syncs run under the flush lock, and release the append lock while they wait for the disk.
 //!
-//! `writer/sync_state.rs` describes the two kinds of roll, and the roll marker: the file that tells recovery which segments may be
-//! unsynced.
+//! `writer/sync_state.rs` describes synchronous and deferred rolls, and the roll marker.
 
 use std::sync::Arc;
 
@@ -37,28 +35,18 @@ impl Flusher {
     /// Concurrent appends all wait here, and only the first one finds work to do.
     pub(crate) fn flush_before_append(&self) -> Result<()> {
         let flush = self.lock();
-        flush.sync_entries()?;
+        flush.sync_dir_entries()?;
         self.local.check_open()?;
-        // If no roll awaits a flush, the caller only needed the directory entries and the rolled segments to be synced.
-        let finished = {
-            let mut writer = flush.sync_rolled(self.published.end_offset())?;
-            writer.check_writable()?;
-            if !writer.sync_state().roll_awaits_flush() {
-                return Ok(());
-            }
-            writer.finish_active().map_err(|e| self.record_failure(e))
-        };
-        // Recovery must not find a roll marker once a synchronous roll is complete, so `stop_deferring` removes the marker first.
-        let synced = finished
-            .and_then(|()| flush.stop_deferring())
-            .and_then(|()| flush.sync_active(Segment::sync_all))
-            .and_then(|end| flush.sync_txn_index_entry().map(|()| end))
-            .inspect(|&end| self.raise_recovery_point(end));
-        // `roll_flushed` gets the offset up to which the log is now durable. After a failure it gets `None`, and cancels the roll.
-        self.writer
-            .lock()
-            .sync_state()
-            .roll_flushed(synced.as_ref().ok().copied());
+        let mut writer = flush.sync_rolled(self.published.end_offset())?;
+        writer.check_writable()?;
+        if !writer.sync_state().roll_awaits_flush() {
+            return Ok(());
+        }
+        let finished = writer.finish_active().map_err(|e| self.record_failure(e));
+        drop(writer);
+        let synced = finished.and_then(|()| flush.sync_for_roll());
+        let durable_end = synced.as_ref().ok().copied();
+        self.writer.lock().sync_state().roll_flushed(durable_end);
         synced.map(drop)
     }
 
@@ -69,10 +57,12 @@ impl Flusher {
         flush.create_marker()?;
         let limit = self.local.shared().syncs().unsynced_segments_max();
         let ends = self.unsynced_ends();
-        match ends.first() {
-            Some(&oldest) if ends.len() >= limit => flush.sync_rolled(oldest).map(drop),
-            _ => Ok(()),
+        if ends.len() >= limit
+            && let Some(&oldest) = ends.first()
+        {
+            flush.sync_rolled(oldest)?;
         }
+        Ok(())
     }
 
     /// Creates the roll marker if it was requested, or else syncs the segments that have rolled so far. Appends that need no sync
@@ -80,9 +70,10 @@ impl Flusher {
     pub(crate) fn sync_deferred_rolls(&self) -> Result<()> {
         if self.writer.lock().sync_state().is_marker_requested() {
             // A full disk is ignored here. The roll tries again, and reports the error.
-            return self
-                .prepare_deferred_roll()
-                .or_else(|e| if e.is_no_space() { Ok(()) } else { Err(e) });
+            return match self.prepare_deferred_roll() {
+                Err(e) if e.is_no_space() => Ok(()),
+                prepared => prepared,
+            };
         }
         // The flush lock is released after each segment, so that an append at the limit of unsynced segments waits for only one sync.
         for end in self.unsynced_ends() {
@@ -102,24 +93,31 @@ impl Flusher {
 }
 
 impl<'a> FlushGuard<'a> {
+    /// Syncs the finished segment of a synchronous roll. Returns the offset up to which the log is now durable.
+    fn sync_for_roll(&self) -> Result<Offset> {
+        // Recovery must not find a roll marker once a synchronous roll is complete.
+        self.sync_rolled_and_remove_marker()?;
+        let end = self.sync_active(Segment::sync_all)?;
+        self.sync_txn_index_entry()?;
+        self.raise_recovery_point(end);
+        Ok(end)
+    }
+
     /// Syncs the directory if the active segment has a transaction index. A missing transaction index looks like a segment without
     /// aborts, and recovery no longer rebuilds it once a later segment exists. So its directory entry must be durable before the roll.
     fn sync_txn_index_entry(&self) -> Result<()> {
         let active = Arc::clone(self.writer.lock().active());
-        let sync = || {
-            if active.aborted_txns()?.is_empty() {
-                Ok(())
-            } else {
-                self.local.sync_dir()
-            }
-        };
-        sync().map_err(|e| self.record_failure(e))
+        let failed = |e| self.record_failure(e);
+        if !active.aborted_txns().map_err(failed)?.is_empty() {
+            self.local.sync_dir().map_err(failed)?;
+        }
+        Ok(())
     }
 
     /// Creates the roll marker durably, unless it exists or a synchronous roll is pending.
     fn create_marker(&self) -> Result<()> {
         self.local.check_open()?;
-        self.sync_entries()?;
+        self.sync_dir_entries()?;
         let mut writer = self.writer.lock();
         if !writer.sync_state().begin_marker() {
             return Ok(());
@@ -177,7 +175,7 @@ impl<'a> FlushGuard<'a> {
     }
 
     /// Syncs all rolled segments, and removes the roll marker.
-    pub(crate) fn stop_deferring(&self) -> Result<()> {
+    pub(crate) fn sync_rolled_and_remove_marker(&self) -> Result<()> {
         if !self.writer.lock().sync_state().begin_marker_removal() {
             return Ok(());
         }

@@ -9,13 +9,11 @@ use crate::segment::remove_files;
 use crate::types::Offset;
 
 impl Remover {
-    /// Frees a few blocks and an inode by *spilling* one file: the file is kept only in memory until there is space again
-    /// (`src/log/dir/spill.rs`). It is an index, or a producer snapshot at or below the log start offset that loading does not need. Returns
-    /// whether there was such a file.
+    /// Frees a few blocks and an inode by spilling one file: an index, or a producer snapshot at or below the log start offset that loading
+    /// does not need. Returns whether there was such a file.
     pub(crate) fn borrow_space(&self) -> Result<bool> {
         let writer = self.writer.lock();
         writer.check_writable()?;
-        // The file system layer that holds spilled files. `fs.disk()` is the real one below it.
         let Some(fs) = self.local.spill_fs() else {
             return Ok(false);
         };
@@ -59,8 +57,7 @@ impl Remover {
             return Ok(None);
         }
         writer.sync_first_snapshot(next.base_offset())?;
-        // First remove the segment from the manifest, the file that lists the segments, or the next startup would report it as lost. The
-        // guard `_unlisted` keeps it from being listed again meanwhile.
+        // The next startup would report a listed segment as lost.
         let _unlisted = self.unlist(&|base| base < next.base_offset())?;
         let mut remove = || {
             // Readers that still use the segment must be able to continue without its file names.

@@ -23,7 +23,7 @@ use crate::types::Offset;
 const CHECK_INTERVAL_MS: i64 = 60_000;
 /// A manifest that is older than this gets a new modification time. An external job that deletes files by age would otherwise remove the
 /// manifest together with the old segments, and their loss would go unnoticed.
-const AGE_MS_MAX: i64 = 3_600_000;
+const FILE_AGE_MS_MAX: i64 = 3_600_000;
 
 /// This state is allocated at its first use, because most partitions of a broker never need it.
 #[derive(Debug, Default)]
@@ -105,7 +105,6 @@ impl Remover {
         let unlisted = Unlisted(self.manifest());
         if self.keeps_manifest() {
             let _file = self.freeze_manifest();
-            // Fail if the log is closed or read-only, or if its log directory has failed.
             self.local.check_changeable()?;
             self.local.health().check()?;
             // If the file is known to be durable and lists none of the segments, `manifest_file::unlist` skips the write. The flag is
@@ -135,8 +134,7 @@ impl Remover {
         };
         // A closed or read-only log must not change the file, except in the last call, which follows the close.
         let is_usable = is_closing || self.local.check_changeable().is_ok();
-        // A running deletion has unlisted segments that must not be added again. So has a swap or truncation that failed halfway, during
-        // which the writer is *suspended*.
+        // A running deletion has unlisted segments that must not be added again. So has a swap or truncation that failed halfway.
         if !is_usable || self.manifest().deletions.load(SeqCst) > 0 || self.writer.is_suspended() {
             return;
         }
@@ -149,28 +147,26 @@ impl Remover {
         let last = flushed.last().map(|segment| segment.base_offset());
         let now_ms = self.local.clock().monotonic().0;
         let is_due = is_closing || now_ms >= self.manifest().next_check_ms.load(SeqCst);
-        // Update the file if there is a new segment, or if its periodic check is due and there is anything to list.
-        if last > *listed_to || (is_due && last.is_some()) {
-            self.manifest()
-                .next_check_ms
-                .store(now_ms.saturating_add(CHECK_INTERVAL_MS), SeqCst);
-            let unfinished = list.floor(flushed_end).map(|segment| segment.base_offset());
-            let mut current = Manifest::default();
-            for segment in flushed.iter().filter(|segment| segment.size_bytes() > 0) {
-                // The next segment starts at or below the recovery point, so this one is closed and flushed.
-                let is_final = Some(segment.base_offset()) < unfinished;
-                let bytes = if is_final { segment.size_bytes() } else { 0 };
-                current.segments.insert(segment.base_offset(), bytes);
-            }
-            if list
-                .first()
-                .is_some_and(|first| first.base_offset() < start)
-            {
-                current.log_start = start;
-            }
-            if matches!(self.add_to_manifest(current), Ok(true)) {
-                *listed_to = last;
-            }
+        let needs_update = last > *listed_to || (is_due && last.is_some());
+        if !needs_update {
+            return;
+        }
+        self.manifest()
+            .next_check_ms
+            .store(now_ms.saturating_add(CHECK_INTERVAL_MS), SeqCst);
+        let unfinished = list.floor(flushed_end).map(|segment| segment.base_offset());
+        let mut current = Manifest::default();
+        for segment in flushed.iter().filter(|segment| segment.size_bytes() > 0) {
+            // The next segment starts at or below the recovery point, so this one is closed and flushed.
+            let is_final = Some(segment.base_offset()) < unfinished;
+            let bytes = if is_final { segment.size_bytes() } else { 0 };
+            current.segments.insert(segment.base_offset(), bytes);
+        }
+        if list.first().is_some_and(|s| s.base_offset() < start) {
+            current.log_start = start;
+        }
+        if matches!(self.add_to_manifest(current), Ok(true)) {
+            *listed_to = last;
         }
     }
 
@@ -185,20 +181,19 @@ impl Remover {
         let mut manifest = stored.clone();
         manifest.segments.extend(current.segments);
         manifest.log_start = manifest.log_start.max(current.log_start);
-        // If there is nothing to add, only keep the modification time recent (see `AGE_MS_MAX`).
+        // If there is nothing to add, only keep the modification time recent (see `FILE_AGE_MS_MAX`).
         if manifest == stored {
             let path = dir.join(FILE);
             let now = self.local.clock().now();
             if let Ok(stat) = fs.stat(&path)
-                && now.0.saturating_sub(stat.modified.0) > AGE_MS_MAX
+                && now.0.saturating_sub(stat.modified.0) > FILE_AGE_MS_MAX
             {
                 // This fails unless the same user has written the file.
                 let _ = fs.set_modified(&path, now);
             }
             return Ok(true);
         }
-        // A missing or invalid file reads as an empty manifest. Creating the file takes one block. That matters only if the log directory
-        // has a *budget*, a bound on its space that comes from a size limit or from the disk.
+        // A missing or invalid file reads as an empty manifest. Creating the file takes one block.
         if stored == Manifest::default()
             && let Some(budget) = health.space().any_budget()
         {
@@ -206,7 +201,6 @@ impl Remover {
                 bytes: budget.block,
                 ..Request::default()
             };
-            // `refusing` returns the limit that this block would exceed, if any.
             if health.space().refusing(&block, 0).is_some() {
                 return Ok(false);
             }
@@ -214,8 +208,7 @@ impl Remover {
         // The new list is written to a temporary file, which is then renamed. A crash may have left an earlier list in that file. If it
         // were overwritten in place, power loss could bring that list back, with segments that were deleted since.
         remove_file_if_exists(fs, &dir.join(format!("{FILE}.tmp")))?;
-        // `lost` records the segments that were found missing. If there are any, the file is synced, so that power loss cannot erase that
-        // record. `replace_file_loosely` syncs nothing, and `replace_file_unnamed` syncs the file but not its directory.
+        // If segments were found missing, the file (but not its directory) is synced, so that power loss cannot erase that record.
         let replace = if manifest.lost.is_empty() {
             replace_file_loosely
         } else {

@@ -43,8 +43,7 @@ pub(super) struct Remover {
     /// changes. It changes only under the flush lock.
     unfinished: Mutex<Option<Box<resume::Unfinished>>>,
     /// The base offsets that may have `.cleaned` files.
-    cleaned: Mutex<BTreeSet<Offset>>,
-    /// The state of the manifest, the file that lists the log's segments.
+    cleaned_bases: Mutex<BTreeSet<Offset>>,
     manifest: once_cell::race::OnceBox<manifest::ManifestState>,
 }
 
@@ -65,13 +64,13 @@ impl Remover {
             flusher: Arc::clone(flusher),
             retired: Mutex::default(),
             unfinished: Mutex::default(),
-            cleaned: Mutex::default(),
+            cleaned_bases: Mutex::default(),
             manifest: manifest::ManifestState::at_load(has_manifest, loss),
         }
     }
 
     /// Takes the flush lock and the append lock, in order to delete records below `upto`. On return, the log's directory and all segments
-    /// that had rolled before the call are durable. Otherwise power loss could take the newer, unsynced segments after the older, flushed
+    /// that had rolled before the call are durable. Otherwise power loss could remove the newer, unsynced segments after the older, flushed
     /// ones have been deleted.
     fn lock_for_deletion(&self, upto: Offset) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
         self.lock_after_syncs(upto, || self.published.end_offset())
@@ -95,17 +94,13 @@ impl Remover {
         upto: Offset,
         synced_end: impl FnOnce() -> Offset,
     ) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
-        // This also completes a swap or truncation that has failed halfway.
         let flush = self.lock_and_resume()?;
         self.local.check_open()?;
-        // Sync the directory of a log that is new, or that the previous process may have left unsynced. Otherwise power loss could remove
-        // the log but keep its checkpointed log start offset, which would hide the first records of a re-created log.
-        flush.sync_new_or_inherited()?;
-        // A roll may have left its old segment unsynced. `sync_rolled` syncs such segments up to the given offset, and returns with the
-        // append lock held.
+        // Without this sync, power loss could remove a new log but keep its checkpointed log start offset, which would hide the first
+        // records of a re-created log.
+        flush.sync_dir_if_new_or_inherited()?;
         let mut writer = flush.sync_rolled(synced_end())?;
-        // More segments may have rolled during those syncs, and are then in `unsynced()`. Of these, only the ones that end at or below
-        // `upto` must be durable too.
+        // More segments may have rolled during those syncs. Of these, only the ones that end at or below `upto` must be durable too.
         if upto <= writer.end() && !writer.sync_state().unsynced().is_empty() {
             drop(writer);
             writer = flush.sync_rolled(upto)?;
@@ -124,13 +119,10 @@ impl Remover {
     /// segment's other files. In that case `base` is queued again, so that the snapshot is removed too.
     fn retire_snapshot(&self, writer: &mut WriterGuard<'_>, base: Offset) -> Result<()> {
         writer.retire_snapshot(base)?;
-        if !self
-            .retired
-            .lock()
-            .iter()
-            .rev()
-            .any(|(queued, _)| *queued == base)
-        {
+        let retired = self.retired.lock();
+        let is_queued = retired.iter().rev().any(|(queued, _)| *queued == base);
+        drop(retired);
+        if !is_queued {
             self.remove_later(base);
         }
         Ok(())

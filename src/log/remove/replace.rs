@@ -53,7 +53,7 @@ impl Remover {
         // would make startup discard them.
         self.resume()?;
         self.writer.lock().check_writable()?;
-        self.cleaned.lock().insert(base);
+        self.cleaned_bases.lock().insert(base);
         let local = &self.local;
         let config = local.config();
         let now = local.clock().now();
@@ -76,7 +76,7 @@ impl Remover {
 
     pub(crate) fn discard_cleaned(&self, base: Offset) -> Result<()> {
         remove_files(self.local.fs(), &self.local.dir(), base, FileState::Cleaned)?;
-        self.cleaned.lock().remove(&base);
+        self.cleaned_bases.lock().remove(&base);
         Ok(())
     }
 
@@ -118,8 +118,7 @@ impl Remover {
         old: &[Arc<Segment>],
         shape: Shape,
     ) -> Result<(FlushGuard<'_>, Unlisted<'_>, Swap)> {
-        // The *manifest* lists the segments with their sizes, so `unlist` removes the old ones from it. It is called twice. The first call
-        // does the syncs before any lock is taken, so that appends do not wait for them.
+        // This first `unlist` does the syncs before any lock is taken, so that appends do not wait for them.
         let is_deleted = |base| old.iter().any(|segment| segment.base_offset() == base);
         let _early = self.unlist(&is_deleted)?;
         // The flush lock excludes truncation, retention and moves. Appends only touch later segments, so the append lock is released after
@@ -128,8 +127,7 @@ impl Remover {
         self.check_replaceable(&writer, old, shape)?;
         let active = writer.active().base_offset();
         drop(writer);
-        // The log directory has a journal with copies of recent atomic writes (appends to several logs). After a crash, startup writes them
-        // to their old file positions, which would corrupt a new segment. So mark the entries for segments below `active` as obsolete.
+        // A replay of the journal writes batches to their old file positions, which would corrupt a new segment.
         self.local.leave_journal(active)?;
         // The second call of `unlist`, under the flush lock, is the one that the swap relies on.
         let unlisted = self.unlist(&is_deleted)?;
@@ -139,7 +137,7 @@ impl Remover {
             segment.detach().map_err(failed)?;
         }
         let mut end = Offset::ZERO;
-        let mut leftovers = self.cleaned.lock().clone();
+        let mut leftovers = self.cleaned_bases.lock().clone();
         for segment in new {
             end = end.max(segment.read_next_offset().map_err(failed)?);
             leftovers.remove(&segment.base_offset());
@@ -148,7 +146,7 @@ impl Remover {
         for base in leftovers {
             self.discard_cleaned(base).map_err(failed)?;
         }
-        self.cleaned.lock().clear();
+        self.cleaned_bases.lock().clear();
         let new = new.to_vec();
         let old = old.to_vec();
         Ok((flush, unlisted, Swap { new, old, end }))
@@ -194,7 +192,7 @@ impl Remover {
     /// Undoes step 1. At the next startup, a leftover `.swap` file would replace newer data. So if the undo fails, the log accepts no other
     /// change until the undo has been repeated.
     pub(super) fn undo_swap(&self, swap: Swap) -> Result<()> {
-        self.remove_swaps(&swap.new).map_err(|error| {
+        self.remove_new_files(&swap.new).map_err(|error| {
             self.suspend(Unfinished::Undo(swap));
             self.local.record_error(error)
         })
@@ -202,7 +200,7 @@ impl Remover {
 
     /// Removes the new files. The lowest segment is first renamed back to `.cleaned` and removed last. So after a crash at any point,
     /// startup finds a `.cleaned` file and discards the set.
-    fn remove_swaps(&self, new: &[Arc<Segment>]) -> Result<()> {
+    fn remove_new_files(&self, new: &[Arc<Segment>]) -> Result<()> {
         let fs = self.local.fs();
         let dir = self.local.dir();
         let remove_all = |state| {
@@ -219,17 +217,16 @@ impl Remover {
         remove_all(FileState::Cleaned)
     }
 
-    /// Performs steps 2 and 3, or the part of them that an earlier attempt has left. After a failure the log is *suspended*: it rejects
-    /// other changes until this has been repeated.
+    /// Performs steps 2 and 3, or the part of them that an earlier attempt has left. After a failure the log is suspended.
     pub(super) fn finish_swap(&self, swap: Swap) -> Result<()> {
-        self.rename_all(&swap).map_err(|error| {
+        self.retire_old_and_publish_new(&swap).map_err(|error| {
             self.suspend(Unfinished::Swap(swap));
             self.local
                 .record_failure("replacement of segments of", error)
         })
     }
 
-    fn rename_all(&self, Swap { new, old, end }: &Swap) -> Result<()> {
+    fn retire_old_and_publish_new(&self, Swap { new, old, end }: &Swap) -> Result<()> {
         let old_bases: BTreeSet<Offset> = old.iter().map(|old| old.base_offset()).collect();
         let is_old = |segment: &Segment| old_bases.contains(&segment.base_offset());
         for segment in old {

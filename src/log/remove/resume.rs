@@ -36,20 +36,17 @@ impl Remover {
         }
         self.local.check_open()?;
         self.local.health().check()?;
-        // If the change fails again, its step calls `suspend`, which stores it again. `essential` lets the change use the disk space that
-        // the directory keeps in reserve.
+        // If the change fails again, its step calls `suspend`, which stores it again.
         let change = self.unfinished.lock().take();
-        self.local
-            .shared()
-            .spaces()
-            .essential(|| match change.map(|change| *change) {
-                Some(Unfinished::Swap(swap)) => self.finish_swap(swap),
-                Some(Unfinished::Undo(swap)) => self.undo_swap(swap),
-                Some(Unfinished::Truncation(rest)) => {
-                    self.finish_truncation(&mut self.writer.lock(), rest)
-                }
-                None => Ok(()),
-            })?;
+        let finish = || match change.map(|change| *change) {
+            Some(Unfinished::Swap(swap)) => self.finish_swap(swap),
+            Some(Unfinished::Undo(swap)) => self.undo_swap(swap),
+            Some(Unfinished::Truncation(rest)) => {
+                self.finish_truncation(&mut self.writer.lock(), rest)
+            }
+            None => Ok(()),
+        };
+        self.local.shared().spaces().essential(finish)?;
         self.writer.set_suspended(false);
         Ok(flush)
     }

@@ -143,7 +143,7 @@ fn read_ages(
         .0
         .saturating_add(config.timestamp_after_max_ms.max(CLOCK_ERROR_MS_MIN));
     // The positions of the future-dated segments in `ages`, and their bytes less those of the expired segments after them.
-    let mut ahead = Vec::new();
+    let mut future_dated = Vec::new();
     let mut unmatched_bytes = 0;
     for (index, segment) in segments.iter().enumerate() {
         let mut time = segment.largest_timestamp()?;
@@ -158,16 +158,18 @@ fn read_ages(
         let latest_ms = if is_distrusted { now.0 } else { latest_ms };
         ages[index].largest_timestamp = time;
         if !config.rules.follows_kafka && time.0 > latest_ms {
-            ahead.push(index);
+            future_dated.push(index);
             unmatched_bytes += segment.size_bytes();
-        } else if !has_expired(time) || (!ahead.is_empty() && !has_expired(segment.modified()?)) {
+        } else if !has_expired(time)
+            || (!future_dated.is_empty() && !has_expired(segment.modified()?))
+        {
             // This segment has not expired. Or it follows a future-dated one, and its file is too recent to count as evidence.
             break;
         } else {
             unmatched_bytes = unmatched_bytes.saturating_sub(segment.size_bytes());
             if unmatched_bytes == 0 {
                 // There is enough evidence, so the future-dated segments get this expired timestamp.
-                for earlier in ahead.drain(..) {
+                for earlier in future_dated.drain(..) {
                     ages[earlier].largest_timestamp = time;
                 }
             }
@@ -191,7 +193,7 @@ pub struct Expired {
     truncations: u64,
 }
 
-/// What was deleted of a log.
+/// The totals of a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Deleted {
     /// How many segments.
@@ -208,7 +210,7 @@ impl Remover {
     /// - `first_unconsumed()` is the committed offset of the slowest group in `klog.retention.groups`. The records from there on do not
     ///   expire by age. With `klog.on.full=refuse`, they do not expire by size either.
     /// - With the rule `has_strict_max_age`, age deletes unconsumed records too, but none from `first_dead_job()` on. A *dead job* is a
-    ///   record of a work queue that has failed for good. It must stay until it has been copied to the dead-letter queue.
+    ///   record of a work queue that has failed permanently. It must stay until it has been copied to the dead-letter queue.
     pub(crate) fn expired(
         &self,
         config: &LogConfig,
@@ -244,7 +246,9 @@ impl Remover {
         // this pass, raise the limit until the unconsumed segments fit. Without groups, no record counts as consumed.
         // The rule `keeps_unconsumed` does the same for a log with groups, without rejecting appends.
         let has_groups = !config.retention_groups.is_empty();
-        if (config.on_full == Some(OnFull::Refuse) || (config.rules.keeps_unconsumed && has_groups))
+        let keeps_unconsumed =
+            config.on_full == Some(OnFull::Refuse) || (config.rules.keeps_unconsumed && has_groups);
+        if keeps_unconsumed
             && let Some(limit) = &mut input.bytes_max
             && ages.iter().map(|age| age.size_bytes).sum::<u64>() >= *limit
         {
@@ -258,11 +262,11 @@ impl Remover {
         }
         // Reading a segment's timestamp opens its indexes. So first count what expires without regard to age, and read timestamps only for
         // the segments after those.
-        let by_size = RetentionInput {
+        let without_age = RetentionInput {
             age_max_ms: None,
             ..input
         };
-        let mut count = expired_segments(&ages, &by_size);
+        let mut count = expired_segments(&ages, &without_age);
         // Under this rule, the segments that all groups have consumed expire too, whatever their age.
         if config.rules.deletes_when_consumed && has_groups {
             let is_small = ages
@@ -382,12 +386,10 @@ impl Remover {
 
     /// Deletes the segments that are wholly below the log start offset.
     pub(crate) fn delete_below_start(&self) -> Result<Deleted> {
-        // First remove the segments from the manifest, the file that lists them, or the next startup would report them as lost. It is
-        // updated once before the locks are taken, so that appends do not wait for its syncs, and again under the locks.
+        // The manifest is updated once before the locks are taken, so that appends do not wait for its syncs, and again under the locks.
         let start = self.published.start_offset();
         let list = self.published.segments();
         let first_kept = list.floor(start).map(|segment| segment.base_offset());
-        // `unlist` returns a guard that keeps the segments from being listed again.
         let _early = self.unlist(&|base| Some(base) < first_kept)?;
         let (_flush, mut writer) = self.lock_for_retention(start)?;
         // The log may have changed meanwhile.
@@ -506,12 +508,12 @@ mod tests {
                 age_max_ms: Some(0),
                 ..input(hw)
             };
-            let by_size = RetentionInput {
+            let without_age = RetentionInput {
                 bytes_max: Some(0),
                 ..input(hw)
             };
             assert_eq!(expired_segments(&segments, &by_age), expected, "{hw}");
-            assert_eq!(expired_segments(&segments, &by_size), expected, "{hw}");
+            assert_eq!(expired_segments(&segments, &without_age), expected, "{hw}");
         }
     }
 

@@ -34,7 +34,7 @@ enum Step {
     },
     /// Rebuild the producer state.
     Producers,
-    /// Record the removed offsets in the writer history (`klog.writers`), by which consumers detect that an offset was reused.
+    /// Record the removed offsets in the writer history.
     WriterHistory,
 }
 
@@ -102,14 +102,12 @@ impl Remover {
         let plan = kept.plan_truncation(target)?;
         let aborted = plan.aborted();
         let first_removed = plan.first_removed();
-        // The manifest, the file that lists the segments, may name only segments that exist and are not empty. So remove the segments after
-        // `kept` from it, and also `kept`, which becomes shorter. The guard `_unlisted` keeps them from being listed again meanwhile.
+        // `kept` is unlisted too, because it becomes shorter.
         let _unlisted = self.unlist_for_truncation(&|base| base >= kept.base_offset(), end)?;
         let list = segments.without_above(kept.base_offset());
         let above = &segments.as_slice()[list.len()..];
         let start = self.published.start_offset().min(end);
         let high_watermark = writer.high_watermark().min(end);
-        // Show the shorter log to readers. The closure applies the plan in memory, and reopens `kept` as the active segment.
         writer.begin_truncation(list, start, high_watermark, end, first_removed, || {
             kept.apply_truncation(plan, self.local.clock().now())
                 .map(Some)
@@ -141,17 +139,13 @@ impl Remover {
 
     /// Takes the flush lock and the append lock, and prepares the files for a truncation.
     fn lock_for_truncation(&self) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
-        // This also completes an earlier swap or truncation that has failed halfway.
         let flush = self.lock_and_resume()?;
-        // Sync the directory of a log that is new, or that the previous process may have left unsynced.
-        flush.sync_new_or_inherited()?;
+        flush.sync_dir_if_new_or_inherited()?;
         self.local.check_open()?;
-        // Sync the segments that a roll has left unsynced, and remove the marker file that tells recovery about them.
-        flush.stop_deferring()?;
+        flush.sync_rolled_and_remove_marker()?;
         let writer = self.writer.lock();
         writer.check_writable()?;
-        // The log directory has a journal with copies of recent atomic writes (appends to several logs), which startup replays after a
-        // crash. That could bring truncated records back. So mark this log's entries as obsolete. `Offset::MAX` selects all its segments.
+        // A replay of the journal could restore truncated records.
         self.local.leave_journal(Offset::MAX)?;
         Ok((flush, writer))
     }
@@ -159,7 +153,6 @@ impl Remover {
     /// Replaces all segments with an empty one at `target`, and sets the log start offset to `start`. Readers see no segment until the new
     /// one exists.
     fn restart(&self, writer: &mut WriterGuard<'_>, target: Offset, start: Offset) -> Result<()> {
-        // Remove every segment from the manifest.
         let _unlisted = self.unlist_for_truncation(&|_| true, Offset::ZERO)?;
         let all = self.published.segments();
         // All readable records are removed, so the first removed offset is the old log start offset.
@@ -167,8 +160,7 @@ impl Remover {
         let none = SegmentList::new([]);
         // The high watermark is never below the log start offset, even if that exceeds the log end offset (see `truncate_fully`).
         let high_watermark = target.max(start);
-        // Show the empty log to readers. `Offset::ZERO` reports all records as removed: the call raises it to the old log start offset, so
-        // it means the same as `first_removed`. The closure returns no active segment, because none remains.
+        // `Offset::ZERO` reports all records as removed: the call raises it to the old log start offset.
         writer.begin_truncation(none, start, high_watermark, target, Offset::ZERO, || {
             Ok(None)
         })?;
@@ -182,22 +174,20 @@ impl Remover {
         self.finish_truncation(writer, rest)
     }
 
-    /// Runs the remaining steps. After a failure the log is *suspended*: it rejects other changes until the steps have been repeated
-    /// (`resume.rs`).
+    /// Runs the remaining steps. After a failure the log is suspended (`resume.rs`).
     pub(super) fn finish_truncation(
         &self,
         writer: &mut WriterGuard<'_>,
         mut rest: Truncation,
     ) -> Result<()> {
-        let done = self.take_steps(writer, &mut rest);
-        done.map_err(|error| {
+        self.run_steps(writer, &mut rest).map_err(|error| {
             self.suspend(Unfinished::Truncation(rest));
             self.local.record_failure("truncation of", error)
         })
     }
 
     /// Runs the steps from `rest.next` on, and advances it after each one, so that a retry starts at the step that has failed.
-    fn take_steps(&self, writer: &mut WriterGuard<'_>, rest: &mut Truncation) -> Result<()> {
+    fn run_steps(&self, writer: &mut WriterGuard<'_>, rest: &mut Truncation) -> Result<()> {
         if let Step::Files { deleted, aborted } = &rest.next {
             self.retire_from_last(writer, deleted)?;
             match aborted {
@@ -211,7 +201,6 @@ impl Remover {
             writer.end_truncation()?;
             rest.next = Step::WriterHistory;
         }
-        // `Step::WriterHistory`: record that the offsets from `first_removed` up to the new log end offset have no records.
         writer.record_gap(rest.first_removed)
     }
 

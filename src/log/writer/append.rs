@@ -12,9 +12,6 @@
 //!
 //! Terms:
 //!
-//! - The *writer history* (`klog.writers`) lets a consumer detect that an offset was reused for another record. It needs a new entry, a
-//!   new *writer*, before the first append after the log was loaded or truncated. It also records *gaps*: offsets that the log skipped.
-//! - A *witness* is a callback of the caller that receives the assigned offsets before the write, and may still reject it.
 //! - The *rank* of an append says how much of the directory's reserved space it may use.
 //! - `may_flush` is true if the append is synced or `flush.messages` is set, so that a flush may follow it.
 //! - Open files share a *pool* of file descriptors. To open one file, the pool may close another, and may have to sync it first.
@@ -90,13 +87,10 @@ impl Stamped<'_> {
         })
     }
 
-    fn first(&self) -> Option<&BatchHeader> {
-        self.headers.first()
-    }
-
     /// The first offset, unless it is inside a compressed message of an old format (tests/spec/state.md 2.3).
     fn known_first_offset(&self) -> Option<Offset> {
-        self.first().filter(|h| h.is_v2()).map(|h| h.base_offset)
+        let first = self.headers.first()?;
+        first.is_v2().then_some(first.base_offset)
     }
 
     fn last_offset(&self) -> Offset {
@@ -109,9 +103,7 @@ impl Stamped<'_> {
             return only.max_timestamp.max(TimestampMs::NONE);
         }
         let all = self.headers.iter().map(|h| h.max_timestamp);
-        all.max()
-            .unwrap_or(TimestampMs::NONE)
-            .max(TimestampMs::NONE)
+        all.fold(TimestampMs::NONE, TimestampMs::max)
     }
 }
 
@@ -127,9 +119,8 @@ impl WriterGuard<'_> {
         rank: Rank,
         blocking: Blocking,
     ) -> Result<Attempt> {
-        // A non-blocking append checks below that the segment's file is open, but the pool may still close it before the write. The write
-        // then reopens it, for which the pool may have to close another file. While `_borrowing` exists, the pool closes no file that
-        // would need a sync, so the write does not block on one.
+        // The pool may close the segment's file between the check below and the write, which must then reopen it. While `_borrowing`
+        // exists, the pool closes no file that would need a sync, so that does not block.
         let _borrowing = (blocking == Blocking::Refused).then(crate::io::BorrowingWrites::begin);
         if blocking == Blocking::Refused && !self.is_ready_for_plain_write()? {
             return Err(would_block(self.local));
@@ -206,7 +197,8 @@ impl WriterGuard<'_> {
         }
         // A roll or a change to the leader epoch file is more I/O than a non-blocking append may do.
         if blocking == Blocking::Refused
-            && (self.is_roll_due(&stamped, config)? || !self.state.has_epochs_of(stamped.headers))
+            && (self.is_roll_due(&stamped, config)?
+                || !self.state.epoch_file_covers(stamped.headers))
         {
             return Err(would_block(self.local));
         }
@@ -228,7 +220,7 @@ impl WriterGuard<'_> {
             && self.active().file().is_open())
     }
 
-    /// Rolls if necessary, announces the offsets to the `witness`, and writes the batches. The checks have already passed.
+    /// Rolls if necessary, announces the offsets to the `witness`, and writes the checked batches.
     #[inline]
     fn roll_and_write(
         &mut self,
@@ -248,8 +240,7 @@ impl WriterGuard<'_> {
             witness.announce(&[offsets])?;
         }
         if let Err(error) = self.write(stamped, changes, config) {
-            // Report to the witness that the offsets are free again. But if the log is now broken or offline, the batch may have remained
-            // in the file, so its offsets stay announced.
+            // If the log is now broken or offline, the batch may have remained in the file, so its offsets stay announced.
             let takes_appends = self.state.broken.is_none() && self.local.health().check().is_ok();
             if takes_appends && let Some(witness) = witness {
                 witness.retract();
@@ -271,8 +262,7 @@ impl WriterGuard<'_> {
     ) -> Result<Option<Attempt>> {
         let step = self.maybe_roll(stamped, config, may_flush)?;
         if step != RollStep::Done {
-            // `PrepareFirst` only asks for the syncs that allow a roll, so it is not yet a step of one. With `FlushFirst` a roll has begun,
-            // and with `Deferred` it is complete except for the sync of the old segment.
+            // `PrepareFirst` only asks for the syncs that allow a roll. With any other step the roll has begun.
             let is_roll = step != RollStep::PrepareFirst;
             return Ok(Some(Attempt::Again { step, is_roll }));
         }
@@ -292,9 +282,8 @@ impl WriterGuard<'_> {
             self.state.has_writer_entry = true;
         }
         if !may_flush {
-            // A later roll can postpone the sync of the old segment only if the *roll marker* exists, a file that tells recovery which
-            // segments may be unsynced (`roll.rs`). Request it early, so that the roll need not wait for it. If a flush may follow the
-            // append, the old segment is synced soon anyway, so the marker is not worth creating.
+            // The roll marker is requested early, so that a deferred roll need not wait for it. It is not worth creating if a flush may
+            // follow the append, because the segment is then synced soon anyway.
             self.request_marker(config);
         }
         Ok(None)
@@ -384,11 +373,11 @@ impl WriterGuard<'_> {
             max_age_ms: config.max_segment_ms().saturating_sub(state.roll_jitter_ms),
             rolling_timestamp,
             created: active.created(),
-            // `should_roll` ignores `now` if the segment's first batch has a timestamp (`is_some` means not negative). That timestamp
-            // then serves as a placeholder, which saves reading the clock.
-            now: rolling_timestamp
-                .filter(|first| first.is_some())
-                .unwrap_or_else(|| self.local.clock().now()),
+            now: match rolling_timestamp {
+                // `should_roll` ignores `now` if the first batch has a timestamp, so a placeholder saves reading the clock.
+                Some(first) if first.is_some() => first,
+                _ => self.local.clock().now(),
+            },
             is_index_full: state.active.is_index_full(),
         };
         let is_full = if config.rules.derives_roll_size || config.rules.rolls_by_clock {
@@ -398,8 +387,7 @@ impl WriterGuard<'_> {
         };
         // Two more cases need a roll:
         // - Another append has begun a roll, which waits for the flush of this segment. That flush would miss records that are added now.
-        // - A truncation has left a gap that the writer history does not record. The offsets of the gap can be below the recovery point,
-        //   so recovery expects records for them. If it found a torn batch there instead, it could conclude that flushed records are lost.
+        // - A truncation has left a gap that the writer history does not record.
         Ok(is_full || state.sync.is_roll_pending() || state.has_unrecorded_gap)
     }
 
@@ -416,34 +404,29 @@ impl WriterGuard<'_> {
             changes.aborted(state.producers.producers())
         });
         let segment = state.active.segment();
-        // The number of transaction index entries that a rollback keeps. It is needed only if the append adds any.
         let txn_index_len = if aborted.is_empty() {
-            0
+            None
         } else {
-            segment.aborted_txns()?.len()
+            Some(segment.aborted_txns()?.len())
         };
-        // True if the leader epoch file needs no change for these batches.
-        let has_epochs = state.has_epochs_of(stamped.headers);
-        // A rollback needs the segment's file to be open. If the append writes no other file, it is enough to open it now (`ready`).
-        // Otherwise the pool could close it to open the epoch file or the transaction index. `keep_open` prevents that until `_open` is
-        // dropped.
-        let writes_only_segment = has_epochs && aborted.is_empty();
-        let opened = if writes_only_segment {
+        let has_epochs = state.epoch_file_covers(stamped.headers);
+        // A rollback needs the segment's file to be open. If the append also writes the epoch file or the transaction index, the pool must
+        // not close the segment's file to open those.
+        let opened = if has_epochs && aborted.is_empty() {
             segment.file().ready().map(|()| None)
         } else {
             segment.file().keep_open()
         };
         let _open = opened.map_err(|e| self.local.record_error(e))?;
-        let written = state.store(stamped, config, self.local.clock());
+        let mut stored = state.store(stamped, config, self.local.clock());
         // The file may now hold a whole batch in three cases:
         // - The write succeeded.
         // - It failed partway, but there are several batches, so the first may be complete.
         // - It failed partway, but the file was filled with zeros in advance (`fill.rs`). If the unwritten rest of the batch consists of
         //   zeros too, the batch is complete.
-        let may_have_batch = written.is_ok()
+        let may_have_batch = stored.is_ok()
             || stamped.headers.len() > 1
             || state.active.has_zeros_for(stamped.bytes.len() as u64);
-        let mut stored = written;
         for txn in &aborted {
             stored = stored.and_then(|()| state.active.segment().append_aborted(txn));
         }
@@ -451,48 +434,56 @@ impl WriterGuard<'_> {
             stored = state.store_epochs_of(stamped.headers);
         }
         if let Err(error) = stored {
-            // Roll back: truncate the file to its size before the append.
-            let truncated = state.active.truncate_file();
-            let may_be_stored = truncated.is_err() && may_have_batch;
-            if may_have_batch {
-                // Another process may have read that batch. The next append reuses its offsets, so it needs a new writer.
-                state.has_writer_entry = false;
-            }
-            let mut rolled_back = truncated;
-            if rolled_back.is_ok() {
-                // The truncation needs a sync, or power loss could restore the batches. Record that first, because the rollback of the
-                // transaction index may fail.
-                state.sync.append_rolled_back();
-                if !aborted.is_empty() {
-                    rolled_back = state.active.segment().keep_aborted(txn_index_len);
-                }
-            }
-            let error = self.local.record_failure("append to", error);
-            let Err(cause) = rolled_back else {
-                return Err(error);
-            };
-            // The rollback has failed too, so the log rejects changes until it is loaded again.
-            let text = format!("{error}; the records may be stored, because {cause}");
-            self.mark_broken(cause);
-            // If a batch may have remained in the file, the caller must learn that the outcome is unknown. Only `ErrorKind::KafkaStorage`
-            // has that meaning, so it replaces any other kind.
-            if may_be_stored && error.kind() != ErrorKind::KafkaStorage {
-                return Err(self.local.error(ErrorKind::KafkaStorage, text));
-            }
-            return Err(error);
+            return Err(self.roll_back(error, may_have_batch, txn_index_len));
         }
         let end = stamped.last_offset().next();
         debug_assert!(end > state.end, "an append raises the log end offset");
-        // Nothing can fail from here on. The indexes, the producers and the log end follow.
+        // Nothing can fail from here on.
         state.active.commit(stamped.headers);
         if let Some(changes) = changes {
             let append_time = config.dates_producers().then(|| self.local.clock().now());
             changes.merge_into(state.producers.producers_mut(), append_time);
         }
-        // The producer state now reflects all batches below `end`.
         state.producers.set_map_end(end);
         self.publish_end(end);
         Ok(())
+    }
+
+    /// Undoes a write that failed with `error`, and returns the error to report. `txn_index_len` is the previous number of entries in the
+    /// transaction index, if the append adds any.
+    #[cold]
+    fn roll_back(
+        &mut self,
+        error: Error,
+        may_have_batch: bool,
+        txn_index_len: Option<usize>,
+    ) -> Error {
+        let state = &mut *self.state;
+        let mut rolled_back = state.active.truncate_file();
+        let may_be_stored = rolled_back.is_err() && may_have_batch;
+        if may_have_batch {
+            // Another process may have read that batch. The next append reuses its offsets, so it needs a new writer.
+            state.has_writer_entry = false;
+        }
+        if rolled_back.is_ok() {
+            // The truncation needs a sync, or power loss could restore the batches. Record that first, because the rollback of the
+            // transaction index may fail.
+            state.sync.append_rolled_back();
+            if let Some(len) = txn_index_len {
+                rolled_back = state.active.segment().keep_aborted(len);
+            }
+        }
+        let error = self.local.record_failure("append to", error);
+        let Err(cause) = rolled_back else {
+            return error;
+        };
+        let text = format!("{error}; the records may be stored, because {cause}");
+        self.mark_broken(cause);
+        // If a batch may have remained in the file, the outcome is unknown. Only `ErrorKind::KafkaStorage` says that to the caller.
+        if may_be_stored && error.kind() != ErrorKind::KafkaStorage {
+            return self.local.error(ErrorKind::KafkaStorage, text);
+        }
+        error
     }
 }
 
@@ -544,29 +535,26 @@ fn check_follower_start(bytes: &[u8], header: &BatchHeader, end: Offset) -> Resu
 fn check_follower_batches(headers: &[BatchHeader], end: Offset) -> Result<()> {
     let mut expected = end;
     for header in headers {
-        // `follows` requires the whole batch to be at or above `expected`. Kafka compares last offsets only. klog is stricter, because
-        // recovery would end the log at a repeated offset. `follows` is also false for a batch that ends at `Offset::MAX`. Such a batch is
-        // left to `check_range`, which rejects it as an overflow.
+        // Kafka compares last offsets only. klog requires the whole batch to be at or above `expected`, because recovery would end the log
+        // at a repeated offset. A batch that ends at `Offset::MAX` is left to `check_range`, which rejects it as an overflow.
         if !header.follows(expected) && header.last_offset != Offset::MAX {
-            return Err(Error::new(
-                ErrorKind::OffsetsOutOfOrder,
-                format!(
-                    "a follower's batch has the offsets {}..{}; expected {expected} or more",
-                    header.base_offset, header.last_offset
-                ),
-            )
-            .at_offset(header.base_offset));
+            let text = format!(
+                "a follower's batch has the offsets {}..{}; expected {expected} or more",
+                header.base_offset, header.last_offset
+            );
+            return Err(
+                Error::new(ErrorKind::OffsetsOutOfOrder, text).at_offset(header.base_offset)
+            );
         }
         expected = header.last_offset.saturating_next();
     }
-    match headers.iter().find(|h| h.is_v2() && h.leader_epoch.0 < 0) {
-        Some(header) => Err(Error::invalid_argument(format!(
-            "the batch of a follower at offset {} has the leader epoch {}",
-            header.base_offset, header.leader_epoch
-        ))
-        .at_offset(header.base_offset)),
-        None => Ok(()),
+    if let Some(header) = headers.iter().find(|h| h.is_v2() && h.leader_epoch.0 < 0) {
+        let (offset, epoch) = (header.base_offset, header.leader_epoch);
+        let text =
+            format!("the batch of a follower at offset {offset} has the leader epoch {epoch}");
+        return Err(Error::invalid_argument(text).at_offset(offset));
     }
+    Ok(())
 }
 
 pub(super) fn check_append_size(stamped: &Stamped<'_>, config: &LogConfig) -> Result<()> {
@@ -574,33 +562,28 @@ pub(super) fn check_append_size(stamped: &Stamped<'_>, config: &LogConfig) -> Re
     if size_bytes as u64 <= u64::from(config.segment_bytes) {
         return Ok(());
     }
-    Err(Error::new(
-        ErrorKind::RecordListTooLarge,
-        format!(
-            "an append of {size_bytes} bytes, a segment has at most {} (segment.bytes)",
-            config.segment_bytes
-        ),
-    ))
+    let text = format!(
+        "an append of {size_bytes} bytes, a segment has at most {} (segment.bytes)",
+        config.segment_bytes
+    );
+    Err(Error::new(ErrorKind::RecordListTooLarge, text))
 }
 
 /// Checks that the offsets fit in one segment (tests/spec/log.md 3.9).
 pub(super) fn check_range(stamped: &Stamped<'_>, end: Offset) -> Result<()> {
-    let first = stamped.first().map_or(end, |h| h.base_offset);
+    let first = stamped.headers.first().map_or(end, |h| h.base_offset);
     let last = stamped.last_offset();
     // `Offset::MAX` is not allowed as the last offset, because the log end offset after it would overflow.
     let is_range = first <= last && last < Offset::MAX;
     if is_range && last - first <= i64::from(MAX_RELATIVE_OFFSET) {
         return Ok(());
     }
-    Err(Error::new(
-        ErrorKind::SegmentOverflow,
-        format!(
-            "an append of the offsets {first}..{last} does not fit in one segment: the last offset must be 0 to \
+    let text = format!(
+        "an append of the offsets {first}..{last} does not fit in one segment: the last offset must be 0 to \
              {MAX_RELATIVE_OFFSET} above the first, and below {}",
-            Offset::MAX
-        ),
-    )
-    .at_offset(last))
+        Offset::MAX
+    );
+    Err(Error::new(ErrorKind::SegmentOverflow, text).at_offset(last))
 }
 
 fn record_count(stamped: &Stamped<'_>) -> u32 {
@@ -619,13 +602,12 @@ fn leader_epoch(latest: Option<LeaderEpoch>, options: &AppendOptions) -> Result<
             "the leader epoch {epoch} is negative"
         )));
     }
-    match latest {
-        Some(latest) if epoch < latest && options.epoch_rule == LeaderEpochRule::RefuseOlder => {
-            Err(Error::new(
-                ErrorKind::FencedLeaderEpoch,
-                format!("the leader epoch {epoch} is older than the log's latest, {latest}"),
-            ))
-        }
-        _ => Ok(epoch),
+    if let Some(latest) = latest
+        && epoch < latest
+        && options.epoch_rule == LeaderEpochRule::RefuseOlder
+    {
+        let text = format!("the leader epoch {epoch} is older than the log's latest, {latest}");
+        return Err(Error::new(ErrorKind::FencedLeaderEpoch, text));
     }
+    Ok(epoch)
 }

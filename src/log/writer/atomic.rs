@@ -1,5 +1,5 @@
-//! The steps that each log takes in an atomic write, which appends to several logs at once. The write first goes into one entry of the
-//! *journal*, the write-ahead log of their directory. After a crash, a *replay* of the journal writes the batches to the segments again.
+//! The steps that each log takes in an atomic write, which appends to several logs at once. The write first goes into one entry of their
+//! directory's journal.
 //!
 //! `api/atomic.rs` calls them in this order: `find_tail`, `check_atomic`, `prepare_atomic`, `prepare_files`, and, once the journal entry
 //! is durable, `store_journaled` and `publish_journaled`. After `prepare_files`, only a disk failure can make `store_journaled` fail.
@@ -68,24 +68,21 @@ impl WriterGuard<'_> {
         config: &LogConfig,
     ) -> Result<Option<Attempt>> {
         if self.state.sync.has_stray_snapshot() {
-            // A failed roll or `summary.rs` may have left a *stray* producer snapshot: one at an offset inside the active segment. That
-            // offset would lie between the batches of this log's earlier journal entries and those of the new entry. A replay takes a
-            // snapshot between two entries as a sign that another program has recovered or truncated the log. It may then skip the new
-            // entry (`log/redo.rs`).
+            // A stray snapshot would lie between the batches of this log's earlier journal entries and those of the new entry. A replay
+            // takes a snapshot between two entries as a sign that another program has recovered or truncated the log. It may then skip the
+            // new entry (`log/redo.rs`).
             //
-            // `leave_journal` prevents that: it makes the earlier entries obsolete, so that a replay starts with the new one. It applies
-            // to the segments below the given offset, here to all.
+            // So the earlier entries are made obsolete, and a replay starts with the new one.
             self.local.leave_journal(Offset::MAX)?;
             self.state.sync.set_stray_snapshot(false);
         }
-        // An atomic write is durable when it returns, so it is prepared like a synced append: the last argument, `may_flush`, is true.
+        // An atomic write is durable when it returns, so it is prepared like a synced append.
         self.prepare_write(&Stamped { bytes, headers }, config, true)
     }
 
     /// Returns the log's [`Tail`]. It is `Carried` if it has at most `bytes_max` bytes and can be read in full, otherwise `NeedsSync`.
     pub(crate) fn find_tail(&self, bytes_max: u64) -> Result<Tail> {
-        // The records below `journaled` are synced or in the journal. There is no such offset after a failed append was truncated away.
-        // Only a sync then ensures that power loss does not restore its batch.
+        // After a failed append was truncated away, only a sync ensures that power loss does not restore its batch.
         let Some(journaled) = self.state.sync.journaled_below() else {
             return Ok(Tail::NeedsSync);
         };
@@ -102,18 +99,15 @@ impl WriterGuard<'_> {
         if durable >= self.end() || size == 0 {
             return Ok(Tail::Empty);
         }
-        // The tail starts at the file position of the first record that is not known to be durable.
         let from = segment.position_of(durable.max(segment.base_offset()), size)?;
         let Some(from) = from.filter(|from| size - from <= bytes_max) else {
             return Ok(Tail::NeedsSync);
         };
         let mut bytes = vec![0; to_usize(size - from)];
-        let is_whole = segment.file().read_at(&mut bytes, from)? == bytes.len();
-        Ok(if is_whole {
-            Tail::Carried(bytes)
-        } else {
-            Tail::NeedsSync
-        })
+        if segment.file().read_at(&mut bytes, from)? != bytes.len() {
+            return Ok(Tail::NeedsSync);
+        }
+        Ok(Tail::Carried(bytes))
     }
 
     /// Runs the steps that may fail, before the journal entry is written: stores the leader epoch, syncs a `tail` that the entry does
@@ -128,7 +122,7 @@ impl WriterGuard<'_> {
         let clock = self.local.clock();
         let state = &mut *self.state;
         let mut prepare = || {
-            if !state.has_epochs_of(headers) {
+            if !state.epoch_file_covers(headers) {
                 state.store_epochs_of(headers)?;
             }
             let segment = state.active.segment();
@@ -136,7 +130,7 @@ impl WriterGuard<'_> {
             if matches!(tail, Tail::NeedsSync) {
                 segment.file().sync()?;
                 // Synced records count as journaled, so a later write does not find them in its tail.
-                state.sync.journaled(state.end);
+                state.sync.set_journaled_below(state.end);
             }
             state.reserve(bytes, &config, clock).map(|()| open)
         };
@@ -157,11 +151,9 @@ impl WriterGuard<'_> {
     /// Indexes the batches of [`Self::store_journaled`], and makes them visible to readers.
     pub(crate) fn publish_journaled(&mut self, headers: &[BatchHeader], end: Offset) {
         self.state.active.commit(headers);
-        // The producer state now reflects all batches below `end`.
         self.state.producers.set_map_end(end);
-        self.state.sync.journaled(end);
+        self.state.sync.set_journaled_below(end);
         self.publish_end(end);
-        // Readers may now treat the records below `end` as durable.
         self.published.raise_journaled(end);
     }
 }

@@ -20,16 +20,15 @@ use crate::types::Offset;
 /// The state of a log just after it was loaded, if all its files were then durable or empty. The shutdown compares it with the current
 /// state to find out what has changed.
 #[derive(Debug)]
-pub(super) struct AtLoad {
+pub(super) struct StateAtLoad {
     /// The active segment. It is only compared by address, to detect a roll.
     active: Weak<Segment>,
     /// Changes whenever records are removed.
     version: Version,
-    /// The log end offset.
     end: Offset,
 }
 
-impl AtLoad {
+impl StateAtLoad {
     pub(super) fn of(writer: &WriterGuard<'_>) -> Self {
         Self {
             active: Arc::downgrade(writer.active()),
@@ -43,31 +42,32 @@ impl WriterGuard<'_> {
     /// If the log has only been appended to since it was loaded, returns the changes to the files of the active segment. Nothing else
     /// in the log can then be unsynced. Otherwise returns `None`, and all files need a sync. The caller has already completed the
     /// segment's indexes with `finish_active`.
-    pub(crate) fn only_changes(&self) -> Result<Option<FileChanges>> {
+    pub(crate) fn changes_if_only_appended(&self) -> Result<Option<FileChanges>> {
         let Some(at_load) = &self.state.at_load else {
             return Ok(None);
         };
-        let has_not_rolled = at_load.active.as_ptr() == Arc::as_ptr(self.active());
-        let has_no_new_records = at_load.end == self.end();
-        let is_only_appended = has_not_rolled
-            // No record has been removed.
-            && at_load.version == self.published.version()
-            // No failed roll or background task has left a producer snapshot inside the active segment, which may be unsynced.
-            && !self.state.sync.has_stray_snapshot()
-            // The transaction index is unchanged. An append that aborts a transaction writes it, but `FileChanges` does not cover that
-            // file. So this needs proof: either nothing was appended, or the index is empty.
-            && (has_no_new_records || self.active().aborted_txns()?.is_empty());
-        Ok(is_only_appended.then(|| self.state.active.changes()))
+        let has_rolled = at_load.active.as_ptr() != Arc::as_ptr(self.active());
+        // A stray snapshot may be unsynced.
+        if has_rolled
+            || at_load.version != self.published.version()
+            || self.state.sync.has_stray_snapshot()
+        {
+            return Ok(None);
+        }
+        // An append that aborts a transaction writes the transaction index, which `FileChanges` does not cover.
+        if at_load.end != self.end() && !self.active().aborted_txns()?.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(self.state.active.changes()))
     }
 
-    /// Stores the leader epochs and a producer snapshot. `is_only_appended` says whether [`Self::only_changes`] returned `Some`.
+    /// Stores the leader epochs and a producer snapshot. `is_only_appended` says whether [`Self::changes_if_only_appended`] returned
+    /// `Some`.
     pub(crate) fn store_for_close(&mut self, is_only_appended: bool) -> Result<()> {
-        // The log start offset and the log end offset, by which `tidy` below finds the snapshots that are out of range.
         let range = self.rebuild_range();
         let base = self.active().base_offset();
         let state = &mut *self.state;
         state.epochs.store()?;
-        // The snapshot is taken at the *map end*, the offset up to which the producer state reflects the log.
         state.producers.set_map_end(state.end);
         let segments = self.published.segments();
         let needs_no_snapshot =

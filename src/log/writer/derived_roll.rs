@@ -79,8 +79,9 @@ impl State {
                 input.max_size_bytes = input.max_size_bytes.min(derived);
             }
         }
-        // Without a timestamp, Kafka's rule goes by the clock too.
-        if let Some(first) = input.rolling_timestamp.filter(|first| first.is_some())
+        // Without a timestamp, Kafka's rule uses the clock too.
+        if let Some(first) = input.rolling_timestamp
+            && first.is_some()
             && config.rules.rolls_by_clock
         {
             let age_ms = input.max_age_ms.max(0).unsigned_abs();

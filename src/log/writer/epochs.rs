@@ -9,10 +9,9 @@ use crate::state::epochs::EpochCache;
 use crate::types::Offset;
 
 impl State {
-    /// Whether these batches can be appended without a change to the leader epoch file. The file must be known to match the cache
-    /// (`is_stored`), and every batch must have the latest epoch.
+    /// Whether these batches can be appended without a change to the leader epoch file.
     #[inline]
-    pub(super) fn has_epochs_of(&self, headers: &[BatchHeader]) -> bool {
+    pub(super) fn epoch_file_covers(&self, headers: &[BatchHeader]) -> bool {
         let is_known = |header: &BatchHeader| {
             header.is_v2() && self.epochs.cache().latest() == Some(header.leader_epoch)
         };
@@ -23,7 +22,6 @@ impl State {
     /// file is also rewritten if a failed append may have changed it.
     pub(super) fn store_epochs_of(&mut self, headers: &[BatchHeader]) -> Result<()> {
         let mut next = self.epochs.cache().clone();
-        // `is_stored` is false if the file's content is unknown, as after a failed write.
         let mut is_changed = !self.epochs.is_stored();
         for header in headers {
             let change = if header.is_v2() {
@@ -36,8 +34,8 @@ impl State {
         if !is_changed {
             Ok(())
         } else if self.sync.awaits_first_flush() {
-            // The log was never flushed, so `store_loosely` writes the file without a sync. After power loss the log is recovered from
-            // its start, which rebuilds the epochs.
+            // The log was never flushed, so the file needs no sync. After power loss the log is recovered from its start, which rebuilds
+            // the epochs.
             self.epochs.store_loosely(next)
         } else {
             self.epochs.store_as(next)

@@ -22,24 +22,22 @@ const STEP_BYTES_MIN: u64 = 4 << 10;
 const STEP_BYTES_MAX: u64 = 256 << 10;
 /// With `klog.dir.max.bytes`, a step is at most that limit divided by this number.
 const LIMIT_PARTS: u64 = 256;
-/// A log is *busy* once its active segment has this size. Until then, an atomic write (an append to several logs at once) reserves only
-/// the space that it needs.
+/// A log is *busy* once its active segment has this size. Until then, an atomic write reserves only the space that it needs.
 const BUSY_BYTES: u64 = 16 << 10;
 /// An append that is larger than this gains nothing from zeros or from a mapping.
 const APPEND_BYTES_MAX: u64 = 32 << 10;
 
 /// A log's recent syncs and its last step of zeros, which determine the next step.
 #[derive(Debug, Default)]
-pub(super) struct Syncs {
-    /// The number of syncs since the last step.
-    since_fill: u32,
+pub(super) struct FillHistory {
+    syncs_since_step: u32,
     /// Whether there was a sync since the last call of `fill_and_store`. With `klog.append.mmap`, every ordinary append calls that.
-    is_recent: bool,
+    has_new_sync: bool,
     /// The size of the last step in bytes, and its time on the monotonic clock.
     last_step: Option<(u64, TimestampMs)>,
 }
 
-impl Syncs {
+impl FillHistory {
     /// Returns the size of a step at `now`, and records it as the last step.
     fn next_step(&mut self, now: TimestampMs) -> u64 {
         let mut step = STEP_BYTES_MIN;
@@ -62,7 +60,7 @@ impl State {
         config: &LogConfig,
         clock: &dyn Clock,
     ) -> Result<()> {
-        if config.maps_appends || self.syncs.since_fill >= SYNCS_PER_STEP {
+        if config.maps_appends || self.fills.syncs_since_step >= SYNCS_PER_STEP {
             return self.fill_and_store(stamped, config, clock);
         }
         self.active.store(stamped.bytes)
@@ -79,17 +77,16 @@ impl State {
         let bytes = stamped.bytes.len() as u64;
         // An append right after a sync does not use the mapping. Its first store to a mapped page would cause a page fault, which costs
         // more than a write call.
-        let follows_sync = std::mem::take(&mut self.syncs.is_recent);
+        let follows_sync = std::mem::take(&mut self.fills.has_new_sync);
         let is_small = bytes <= APPEND_BYTES_MAX;
         // A mapped append makes its batch visible by storing one length field, so it takes only a single batch.
         let maps = config.maps_appends && is_small && !follows_sync && stamped.headers.len() == 1;
-        // A step is due if the append does not fit into the remaining zeros. `fills_for_syncs` is false only if the configuration states
-        // `preallocate=false`.
+        // `fills_for_syncs` is false only if the configuration states `preallocate=false`.
         if is_small && !self.active.has_zeros_for(bytes) {
             if maps {
                 // Large pages of the page cache are faster to map, and small ones are faster to sync.
                 self.fill(bytes, config, clock, Pages::Large)?;
-            } else if self.syncs.since_fill >= SYNCS_PER_STEP && config.fills_for_syncs {
+            } else if self.fills.syncs_since_step >= SYNCS_PER_STEP && config.fills_for_syncs {
                 self.fill(bytes, config, clock, Pages::Small)?;
             }
         }
@@ -110,13 +107,12 @@ impl State {
         clock: &dyn Clock,
         pages: Pages,
     ) -> Result<()> {
-        self.syncs.since_fill = 0;
+        self.fills.syncs_since_step = 0;
         let space = self.limits.space();
-        // The file position after the append.
         let end = self.active.segment().size_bytes() + bytes;
-        let mut step = self.syncs.next_step(clock.monotonic());
+        let mut step = self.fills.next_step(clock.monotonic());
         if let Some(limit) = space.limit() {
-            // `limit` is `klog.dir.max.bytes`. The cap is rounded down to a power of two.
+            // The cap is rounded down to a power of two.
             step = step.min(1 << (limit / LIMIT_PARTS).max(1).ilog2());
         }
         debug_assert!(
@@ -155,21 +151,23 @@ impl WriterGuard<'_> {
     /// Truncates the zeros from the active segment, which frees their space for the records of other logs.
     pub(crate) fn trim_zeros(&mut self) -> Result<()> {
         self.check_writable()?;
-        self.state.syncs = Syncs::default();
+        self.state.fills = FillHistory::default();
         self.state
             .active
             .truncate_file()
             .map_err(|e| self.local.record_error(e))
     }
 
-    /// Takes back [`Self::count_sync`] for a sync that zeros need not speed up.
+    /// Undoes [`Self::count_sync`] for a sync that zeros need not speed up.
     pub(crate) fn uncount_sync(&mut self) {
-        self.state.syncs.since_fill = self.state.syncs.since_fill.saturating_sub(1);
+        let history = &mut self.state.fills;
+        history.syncs_since_step = history.syncs_since_step.saturating_sub(1);
     }
 
     /// Records a sync of the active segment.
     pub(crate) fn count_sync(&mut self) {
-        self.state.syncs.since_fill = self.state.syncs.since_fill.saturating_add(1);
-        self.state.syncs.is_recent = true;
+        let history = &mut self.state.fills;
+        history.syncs_since_step = history.syncs_since_step.saturating_add(1);
+        history.has_new_sync = true;
     }
 }

@@ -158,14 +158,12 @@ impl WriterGuard<'_> {
     /// demand there only if it cannot free space without a rewrite (`reserves_rewrite_space`).
     fn demand_budget(&self) -> Option<Budget> {
         let space = self.state.limits.space();
-        space.budget().or_else(|| {
-            let budget = space.any_budget()?;
-            self.local
-                .config()
-                .rules
-                .reserves_rewrite_space
-                .then_some(budget)
-        })
+        if let Some(budget) = space.budget() {
+            return Some(budget);
+        }
+        let disk_budget = space.any_budget()?;
+        let reserves_rewrite_space = self.local.config().rules.reserves_rewrite_space;
+        reserves_rewrite_space.then_some(disk_budget)
     }
 
     /// Registers the log's demand. `rewrite` is the size of its largest segment that may be rewritten.
@@ -195,13 +193,13 @@ impl WriterGuard<'_> {
             // The directory sums these two over its logs, so this log contributes 0 or 1 to each.
             partitions: is_rewritten.into(),
             merging: merges.into(),
-            // `relief` is extra reserve for later writes that must not be refused. A log itself asks for none.
+            // A log itself asks for no extra reserve.
             relief: 0,
         });
     }
 
-    /// Computes the log's demand afresh from its segments, producers and cleanup policy, and registers it. Unlike
-    /// [`Self::raise_demand`], this can also lower it.
+    /// Recomputes the log's demand from its segments, producers and cleanup policy, and registers it. Unlike [`Self::raise_demand`], this
+    /// can also lower it.
     pub(crate) fn update_demand(&mut self) {
         let Some(budget) = self.demand_budget() else {
             return;
@@ -214,8 +212,8 @@ impl WriterGuard<'_> {
         let mut largest = budget.segment_bytes();
         for segment in self.published.segments().iter() {
             let bytes = segment.size_bytes();
-            // `covers` is false for a segment that is too large to keep headroom for. Such a segment was written before the limit was set.
-            // Any other segment may be rewritten if the log is compacted, or if it has several batches, between which it can be split.
+            // A segment that is too large to keep headroom for was written before the limit was set. Any other segment may be rewritten if
+            // the log is compacted, or if it has several batches, between which it can be split.
             if bytes > largest
                 && budget.covers(bytes)
                 && (is_compacted || segment.has_several_batches())
@@ -230,14 +228,14 @@ impl WriterGuard<'_> {
     pub(crate) fn slack(&self) -> Slack {
         let budget = self.state.limits.space().any_budget();
         let block = budget.map_or(1, |budget| budget.block);
-        // The estimated size of one snapshot, in whole disk blocks. The size of older snapshots is assumed to be that of the current one.
-        let each = snapshot::size_bytes(self.producers().len()).next_multiple_of(block);
+        // Older snapshots are assumed to be as large as the current one.
+        let snapshot_bytes = snapshot::size_bytes(self.producers().len()).next_multiple_of(block);
         let base = self.active().base_offset();
         // Count the snapshots up to the active segment, except one, which recovery needs.
         let count = self.state.producers.snapshots_upto(base).skip(1).count();
         Slack {
             zeros: self.state.active.zero_bytes() / block * block,
-            snapshots: count as u64 * each,
+            snapshots: count as u64 * snapshot_bytes,
         }
     }
 
@@ -261,7 +259,7 @@ impl WriterGuard<'_> {
     #[inline]
     pub(crate) fn check_own_limit(&mut self, bytes: u64, config: &LogConfig) -> Result<()> {
         match config.refuses_above {
-            Some(limit) if self.size_with(bytes) > limit => self.recount(bytes, limit),
+            Some(limit) if self.size_with(bytes) > limit => self.recount_and_check(bytes, limit),
             _ => Ok(()),
         }
     }
@@ -275,12 +273,12 @@ impl WriterGuard<'_> {
 
     /// Counts the bytes of the segments again, because retention or compaction may have freed some, and then checks the limit.
     #[cold]
-    fn recount(&mut self, bytes: u64, limit: u64) -> Result<()> {
+    fn recount_and_check(&mut self, bytes: u64, limit: u64) -> Result<()> {
         let segments = self.published.segments();
         let size: u64 = segments.iter().map(|segment| segment.size_bytes()).sum();
         self.state.limits.closed_bytes = size.saturating_sub(self.active().size_bytes());
         let partition = self.local.partition();
-        // `is_essential` is true while this thread makes an essential write, which may exceed the limit.
+        // An essential write may exceed the limit.
         if size + bytes <= limit || is_essential() {
             Ok(())
         } else if bytes > limit {

@@ -1,5 +1,4 @@
-//! The writer's steps in the refresh of a read-only log. Another process, the *owner*, writes the log's files. These methods mirror
-//! its changes in memory, and write nothing.
+//! The writer's steps in the refresh of a read-only log. These steps mirror the owner's changes in memory, and write nothing.
 
 use std::sync::Arc;
 
@@ -23,16 +22,13 @@ impl WriterGuard<'_> {
             let _ = epochs.clear();
         }
         // Warnings about an invalid batch are discarded here. They are reported when the log is next loaded.
-        // `apply` returns the transaction that the batch aborts, if any, which goes into the in-memory transaction index.
-        if let Some(txn) = state
-            .producers
-            .apply(epochs, header, marker, &mut LoadNotes::default())
-        {
-            state.active.segment().note_aborted(txn);
+        let notes = &mut LoadNotes::default();
+        if let Some(aborted) = state.producers.apply(epochs, header, marker, notes) {
+            state.active.segment().note_aborted(aborted);
         }
     }
 
-    /// Indexes and publishes (makes visible to readers) the batches that have passed through [`Self::replay`].
+    /// Indexes and publishes the batches that have passed through [`Self::replay`].
     pub(crate) fn mirror_append(&mut self, headers: &[BatchHeader]) {
         debug_assert!(
             self.local.is_read_only(),
@@ -93,7 +89,6 @@ impl WriterGuard<'_> {
         }
         if let Some(place) = place {
             self.local.mirror_move(place);
-            // Register the threads that wait for this log with its new log directory.
             self.published.move_waiters();
         }
         truncation.reload(&loaded);

@@ -6,8 +6,9 @@
 //!
 //! A change becomes visible to readers when it is *published*, that is, stored in [`Published`].
 //!
-//! The *writer history* (`klog.writers`) is a file that gets a new entry before the first append after the log was loaded or truncated. It
-//! lets a consumer detect that an offset was reused for another record, and it records offset gaps.
+//! The *writer history* (`klog.writers`) is a file that gets a new entry, a new *writer*, before the first append after the log was loaded
+//! or truncated. It lets a consumer detect that an offset was reused for another record, and it records *gaps*: offsets that the log
+//! skipped.
 //!
 //! A log is *frozen* while it is moved or deleted: other changes wait until it is *thawed*.
 //!
@@ -49,7 +50,7 @@ use crate::types::{Offset, ProducerId};
 
 pub(super) use append::{Attempt, Incoming, check_expected_end, would_block};
 pub(super) use atomic::Tail;
-use close::AtLoad;
+use close::StateAtLoad;
 use limits::Limits;
 pub(crate) use limits::Slack;
 pub(super) use limits::{merges_when_compacted, request_for, roll_bytes_in};
@@ -58,7 +59,7 @@ pub use roll::{RollInput, RollReason, should_roll};
 pub(super) use summary::SUMMARY_BYTES_MIN;
 use sync_state::{EntrySync, Snapshot};
 pub(super) use sync_state::{RolledSegment, SyncState};
-use unstable::PartlyDeleted;
+use unstable::PartlyDeletedTxns;
 pub(crate) use witness::Witness;
 
 /// The append lock of a log, with the state that it protects.
@@ -75,7 +76,6 @@ pub(super) struct Writer {
 
 #[derive(Debug)]
 struct State {
-    /// The active segment.
     active: SegmentWriter,
     /// The log end offset.
     end: Offset,
@@ -83,7 +83,7 @@ struct State {
     /// The producer state and its snapshot files.
     producers: ProducerLog,
     /// The transactions whose first batches may have been deleted. The last stable offset depends on where they now begin.
-    partly_deleted: PartlyDeleted,
+    partly_deleted: PartlyDeletedTxns,
     /// The leader epoch cache and its checkpoint file.
     epochs: EpochFile,
     /// The random part of `segment.jitter.ms` that was drawn for the active segment (tests/spec/log.md 2.3).
@@ -91,19 +91,16 @@ struct State {
     /// What is not synced yet, and the progress of a roll.
     sync: SyncState,
     /// Lets a clean shutdown skip syncs. `None` unless all files were durable or empty after loading, and only appends have followed.
-    at_load: Option<AtLoad>,
-    /// The state of the rolls that klog derives from the limits.
+    at_load: Option<StateAtLoad>,
     derived: derived_roll::DerivedRoll,
-    /// The state of the checks against size limits.
     limits: Limits,
-    /// The recent syncs, which decide whether zeros are preallocated ahead of the appends.
-    syncs: fill::Syncs,
+    fills: fill::FillHistory,
     /// The failure that left the files in a state which only loading the log again can repair.
     broken: Option<Error>,
     /// Whether the writer history already has the entry that covers the next append.
     has_writer_entry: bool,
-    /// Whether a truncation has left the log end offset beyond the last batch, and the writer history does not record that gap.
-    /// Recovery may then expect records at the offsets of the gap. If it found zeros or a torn batch instead, it would conclude that
+    /// Whether a truncation has left the log end offset beyond the last batch, and the writer history does not record that gap. The gap can
+    /// be below the recovery point, so recovery may expect records there. If it found zeros or a torn batch instead, it would conclude that
     /// flushed records are lost. So the next append rolls first.
     has_unrecorded_gap: bool,
     /// Whether the log is frozen for a move or a deletion. Every other change waits meanwhile.
@@ -126,24 +123,24 @@ impl State {
         let end = loaded.end;
         let high_watermark = match options.high_watermark {
             HighWatermark::FollowsEnd => end,
-            HighWatermark::SetByCaller(at) => clamped(at.unwrap_or(start), start, end),
+            HighWatermark::SetByCaller(at) => clamp_high_watermark(at.unwrap_or(start), start, end),
         };
         let mut state = Self {
             active: loaded.writer,
             end,
             high_watermark,
             producers: loaded.producers,
-            partly_deleted: PartlyDeleted::new(end),
+            partly_deleted: PartlyDeletedTxns::new(end),
             epochs: loaded.epochs,
             roll_jitter_ms: roll::draw_jitter_ms(&options.config),
             sync: SyncState::new(options.new_name, loaded.files),
             at_load: None,
             derived: derived_roll::DerivedRoll::new(end),
             limits: Limits::new(local),
-            syncs: fill::Syncs::default(),
+            fills: fill::FillHistory::default(),
             broken: None,
-            // Only a new log has a `new_name`. Its first append needs no entry in the writer history: the random id that a log gets
-            // at its creation serves as the first entry.
+            // The first append of a new log needs no entry in the writer history: the random id that a log gets at its creation serves as
+            // the first entry.
             has_writer_entry: options.new_name.is_some(),
             has_unrecorded_gap: false,
             is_frozen: false,
@@ -172,7 +169,7 @@ impl State {
 
 /// Returns the valid high watermark that is nearest to `wanted` (tests/spec/log.md 1.5). After a full truncation, `log_start` may exceed
 /// `end`.
-fn clamped(wanted: Offset, log_start: Offset, end: Offset) -> Offset {
+fn clamp_high_watermark(wanted: Offset, log_start: Offset, end: Offset) -> Offset {
     if wanted < log_start {
         log_start
     } else {
@@ -188,8 +185,8 @@ impl Writer {
         loaded: Loaded,
         options: &LoadOptions,
     ) -> Self {
-        // If the files are durable now, a clean shutdown has to sync only what changes from here on (`at_load`). A new log, which has a
-        // `new_name`, counts as durable: its files are empty, and every shutdown syncs their directory entries first.
+        // If the files are durable now, a clean shutdown has to sync only what changes from here on (`at_load`). A new log counts as
+        // durable: its files are empty, and every shutdown syncs their directory entries first.
         let is_durable = options.new_name.is_some() || loaded.files == LoadedFiles::Durable;
         let writer = Self {
             local: Arc::clone(local),
@@ -201,9 +198,8 @@ impl Writer {
         // The log is not frozen. `lock_frozen` is the way to take the lock without the check of the lock order.
         let mut guard = writer.lock_frozen();
         guard.publish();
-        // Register with the directory how much free space this log needs for its rewrites and producer snapshots (`limits.rs`).
         guard.update_demand();
-        guard.state.at_load = is_durable.then(|| AtLoad::of(&guard));
+        guard.state.at_load = is_durable.then(|| StateAtLoad::of(&guard));
         drop(guard);
         writer
     }
@@ -301,8 +297,8 @@ impl WriterGuard<'_> {
 
     /// Fails unless the log accepts changes.
     ///
-    /// On a full disk, checkpoints are postponed, and derived files such as indexes are *spilled*: kept in memory (`dir/spill.rs`).
-    /// Unless this thread is freeing space, this call also writes those, and fails if there is still no space for them.
+    /// Unless this thread is freeing space, this call also writes the postponed checkpoints and spilled files of a full disk, and fails if
+    /// there is still no space for them.
     pub(super) fn check_writable(&self) -> Result<()> {
         self.local.check_changeable()?;
         self.local.check_online()?;
@@ -343,9 +339,10 @@ impl WriterGuard<'_> {
     pub(super) fn publish(&mut self) {
         let start = self.published.start_offset();
         let mut first_unstable = self.producers().transactions.first_unstable_offset();
-        // A transaction that began below `limit` may have lost its first batches (`unstable.rs`). Read-committed readers then stop at its
-        // first remaining batch instead.
-        if first_unstable.is_some_and(|first| first < self.state.partly_deleted.limit(start)) {
+        // The transaction may have lost its first batches (`unstable.rs`). Read-committed readers then stop at its first remaining batch
+        // instead.
+        if first_unstable.is_some_and(|first| first < self.state.partly_deleted.intact_from(start))
+        {
             if let Err(error) = self.search_partly_deleted(start) {
                 self.local.emit(EventKind::TaskFailed, |event| Event {
                     text: format!(
@@ -438,7 +435,7 @@ impl WriterGuard<'_> {
 
     /// Publishes the valid high watermark that is nearest to `wanted`, and returns it.
     pub(super) fn set_high_watermark(&mut self, wanted: Offset) -> Offset {
-        let offset = clamped(wanted, self.published.start_offset(), self.state.end);
+        let offset = clamp_high_watermark(wanted, self.published.start_offset(), self.state.end);
         self.publish_high_watermark(offset);
         offset
     }
@@ -485,13 +482,13 @@ impl WriterGuard<'_> {
 
     /// Makes the snapshot at `base` durable, before the segments below it are removed.
     pub(super) fn sync_first_snapshot(&self, base: Offset) -> Result<()> {
-        match self.state.producers.unsynced_at(base) {
-            Some(file) if self.needs_first_snapshot() => {
-                let synced = file.sync().and_then(|()| self.local.sync_dir());
-                synced.map_err(|e| self.local.record_error(e))
-            }
-            _ => Ok(()),
+        if let Some(file) = self.state.producers.unsynced_at(base)
+            && self.needs_first_snapshot()
+        {
+            let synced = file.sync().and_then(|()| self.local.sync_dir());
+            synced.map_err(|e| self.local.record_error(e))?;
         }
+        Ok(())
     }
 
     pub(super) fn remove_snapshot(&mut self, base: Offset) -> Result<()> {
@@ -507,7 +504,7 @@ impl WriterGuard<'_> {
     /// which the caller must sync with them.
     pub(super) fn begin_entry_sync(&mut self) -> Result<Option<(EntrySync, Snapshot)>> {
         if self.state.sync.awaits_first_flush() {
-            // Before the first flush, the leader epoch file may have been written without a sync. `settle` makes its content durable.
+            // Before the first flush, the leader epoch file may have been written without a sync.
             self.state.epochs.settle()?;
         }
         let sync = self.state.sync.begin_entry_sync();
@@ -553,14 +550,12 @@ impl WriterGuard<'_> {
         next.end = next.end.max(state.end);
         next.high_watermark = state.high_watermark;
         next.has_writer_entry = state.has_writer_entry;
-        // The next append must roll if either the copy or the original has an unrecorded gap.
         next.has_unrecorded_gap |= state.has_unrecorded_gap;
         next.is_frozen = state.is_frozen;
         std::mem::swap(&mut state.partly_deleted, &mut next.partly_deleted);
         std::mem::swap(state, next);
         self.publish();
         drop(truncation);
-        // Register the threads that wait for this log with its new log directory.
         self.published.move_waiters();
     }
 }

@@ -16,7 +16,7 @@ use crate::state::append_rules::{self, Rules, TxnVersion};
 use crate::state::producer::{BatchDescriptor, StagedProducer};
 use crate::state::producers::Producers;
 use crate::state::transactions::CompletedTxn;
-use crate::types::{Offset, TimestampMs};
+use crate::types::TimestampMs;
 
 /// The result of the producer checks.
 #[derive(Debug)]
@@ -43,17 +43,16 @@ pub(super) fn check(
     origin: Origin,
     version: Option<TxnVersion>,
 ) -> Result<Outcome> {
-    // `fences` rejects old producer epochs. A follower accepts them, because its leader has checked them. Only a client's sequence
-    // numbers must be consecutive.
+    // A follower accepts old producer epochs, because its leader has checked them. Only a client's sequence numbers must be consecutive.
     let rules = Rules {
         fences: origin != Origin::Replication,
         follows_sequence: origin == Origin::Client,
     };
     let mut changes = Changes::default();
-    for (bytes, header) in stamped
-        .batches()
-        .filter(|(_, header)| header.is_v2() && header.has_producer_id())
-    {
+    for (bytes, header) in stamped.batches() {
+        if !header.is_v2() || !header.has_producer_id() {
+            continue;
+        }
         if origin == Origin::Client
             && let Some(known) = producers.get(header.producer_id)
             && let Some(repeated) = known.repeated(header)
@@ -89,8 +88,8 @@ pub(super) fn check(
         if let ControlBatch::EndTxn(marker, timestamp) = read {
             let version = match version {
                 Some(version) => version,
-                // Only a follower may omit the version. For any other origin `fences` is true, and this arm always fails: -1 is not a
-                // valid version, so `from_number` returns INVALID_ARGUMENT.
+                // Only a follower may omit the version. For any other origin this arm fails with INVALID_ARGUMENT, because -1 is not a
+                // valid version.
                 None if rules.fences => TxnVersion::from_number(-1)?,
                 None => TxnVersion::Classic,
             };
@@ -129,7 +128,7 @@ impl Changes {
         }
         let mut entries = Vec::new();
         for txn in &self.completed {
-            let last_stable_offset: Offset = transactions.last_stable_offset_at(txn);
+            let last_stable_offset = transactions.last_stable_offset_at(txn);
             transactions.complete(txn);
             if txn.is_aborted {
                 entries.push(AbortedTxn {

@@ -7,9 +7,8 @@
 //! - A **synchronous** roll takes three attempts, and other appends wait for it. The first returns `FlushFirst`, and the flush
 //!   finishes and syncs the old segment. The second creates the new segment and returns `FlushFirst` again, to sync its directory
 //!   entry. The third appends. `Log::roll` takes the first two steps, and leaves the directory entry to the next append.
-//! - A **deferred** roll creates the new segment at once, and queues the old one. That is synced by a flush, by the close, or by a *tick*:
-//!   the manager's periodic background work. A deferred roll needs a durable *roll marker* (a file that tells recovery which segments may
-//!   be unsynced) and space in the queue. If either is missing, it returns `PrepareFirst`.
+//! - A **deferred** roll creates the new segment at once, and queues the old one. That is synced by a flush, by the close, or by a tick. A
+//!   deferred roll needs a durable roll marker and space in the queue. If either is missing, it returns `PrepareFirst`.
 //!
 //! An append defers its roll, except in these cases:
 //!
@@ -123,25 +122,21 @@ pub(super) fn draw_jitter_ms(config: &LogConfig) -> i64 {
 }
 
 impl WriterGuard<'_> {
-    /// Rolls to a segment at `base` for an append, and defers the sync if that is safe. `may_flush` is true if the append is synced or
-    /// `flush.messages` is set.
+    /// Rolls to a segment at `base` for an append, and defers the sync if that is safe. `append.rs` defines `may_flush`.
     #[cold]
     pub(super) fn roll_for_append(&mut self, base: Offset, may_flush: bool) -> Result<RollStep> {
         let local = self.local;
         let syncs = local.shared().syncs();
         let bytes = self.active().size_bytes();
         let unsynced_max = syncs.unsynced_segments_max();
-        // A roll marker is worth creating if no flush follows anyway, and the segment has at least `klog.roll.defer.min.bytes`.
         let worth_a_marker = !may_flush && syncs.is_worth_deferring(bytes);
-        // `klog.roll.max.unsynced.segments` must allow deferring, and the segment must not be empty.
+        // A recovery point at `base`, in memory or for the checkpoint, would claim that the old segment's indexes are durable. They are
+        // not until the deferred sync. And recovery would mistake an offset gap after an unsynced segment for a lost tail.
         let may_defer = unsynced_max > 0
             && bytes > 0
-            // No synchronous roll is pending, no rollback is unsynced, and the marker exists or is worth creating.
             && self.state.sync.may_defer(worth_a_marker)
-            // The recovery point must be below `base`, both the value for the checkpoint and the one in memory. At `base` it would claim
-            // that the old segment's indexes are durable, which they are not until the deferred sync.
-            && self.published.stored_recovery_point().max(self.published.recovery_point()) < base
-            // The roll leaves no offset gap. Recovery would mistake a gap after an unsynced segment for a lost tail.
+            && self.published.stored_recovery_point() < base
+            && self.published.recovery_point() < base
             && self.active_ends_at(base)?;
         if !may_defer {
             return self.roll_at(base);
@@ -160,7 +155,6 @@ impl WriterGuard<'_> {
             end: base,
             snapshot,
         });
-        // Wake the manager, whose next tick syncs the old segment.
         syncs.request_roll_sync();
         Ok(RollStep::Deferred)
     }
@@ -195,11 +189,10 @@ impl WriterGuard<'_> {
     pub(crate) fn roll_at(&mut self, base: Offset) -> Result<RollStep> {
         let active_base = self.active().base_offset();
         if base < active_base || (base == active_base && self.active().size_bytes() > 0) {
-            return Err(Error::new(
-                ErrorKind::KafkaStorage,
-                format!("cannot begin a segment at offset {base}: the active one begins at {active_base} and is not empty"),
-            )
-            .at_offset(base));
+            let text = format!(
+                "cannot begin a segment at offset {base}: the active one begins at {active_base} and is not empty"
+            );
+            return Err(Error::new(ErrorKind::KafkaStorage, text).at_offset(base));
         }
         // On a follower, `base` may be above the log end offset. A flush cannot go beyond the log end offset, so the roll waits until the
         // log is durable up to `end`, not up to `base`.
@@ -210,7 +203,7 @@ impl WriterGuard<'_> {
             return Ok(RollStep::FlushFirst);
         }
         if base > end {
-            // The writer history (`klog.writers`) records the gap, so that recovery does not mistake it for lost records.
+            // Recovery must not mistake the gap for lost records.
             add_gap(self.local, end..base)?;
         }
         self.start_segment(base)
@@ -234,13 +227,12 @@ impl WriterGuard<'_> {
                 remove_file_if_exists(local.fs(), &path_of(&dir, base, kind))?;
             }
         }
-        // The producer snapshot is written before the segment. If the roll then fails, the snapshot is *stray*: its offset is inside the
-        // active segment. An atomic write and a clean shutdown must know that, so the flag stays set until the roll has succeeded.
+        // The producer snapshot is written before the segment. If the roll then fails, the snapshot is stray, so the flag stays set until
+        // the roll has succeeded.
         self.state.producers.set_map_end(base);
         self.state.sync.set_stray_snapshot(true);
         self.state.producers.take_roll_snapshot()?;
         if is_new {
-            // The directory entries of the new files will need a sync.
             self.state.sync.segment_created();
         }
         let created = create_segment(local.shared_fs(), &dir, base, &config, local.clock().now());

@@ -41,9 +41,9 @@ impl WriterGuard<'_> {
                 .is_none_or(|floor| floor.base_offset() != *at)
         };
         let snapshots = self.state.producers.snapshots_upto(Offset::MAX);
-        let mut earlier: Vec<_> = snapshots.filter(is_summary).collect();
-        // Take the latest summary of this segment out of the list, because it is kept. The snapshots left in `earlier` are removed below.
-        let previous = earlier.pop_if(|at| *at > segment.base_offset());
+        let mut obsolete: Vec<_> = snapshots.filter(is_summary).collect();
+        // The latest summary of this segment is kept.
+        let previous = obsolete.pop_if(|at| *at > segment.base_offset());
         // The approximate file position of an offset: that of the nearest offset index entry at or below it.
         let position = |offset| {
             segment.with_indexes(|indexes| {
@@ -51,9 +51,8 @@ impl WriterGuard<'_> {
                 Ok(entry.map_or(0, |entry| u64::from(entry.position)))
             })
         };
-        // The bytes of this segment that the previous summary covers. The records below `durable_offset` survive power loss.
-        let summarized = previous.map_or(Ok(0), position)?;
-        if position(self.published.durable_offset())? < summarized + SUMMARY_BYTES_MIN {
+        let summarized_bytes = previous.map_or(Ok(0), position)?;
+        if position(self.published.durable_offset())? < summarized_bytes + SUMMARY_BYTES_MIN {
             return Ok(None);
         }
         self.check_writable()?;
@@ -66,15 +65,12 @@ impl WriterGuard<'_> {
         // The files now change by more than appends. Clearing `at_load` makes a clean shutdown sync them all (`close.rs`).
         state.at_load = None;
         state.active.finish_indexes()?;
-        // This snapshot is *stray*: unlike the snapshot of a roll, it is at an offset inside the segment. An atomic write and a
-        // clean shutdown must know that such a snapshot exists.
         state.sync.set_stray_snapshot(true);
-        // `take_snapshot` writes the snapshot at the offset that is set here, and does not sync it.
         state.producers.set_map_end(state.end);
         state.producers.take_snapshot(Durability::Later)?;
         // The caller syncs the snapshot by its path, so the open file that was remembered for the next flush is dropped.
         state.producers.take_unsynced();
-        for offset in earlier {
+        for offset in obsolete {
             state.producers.remove(offset)?;
         }
         Ok(Some(Summary {

@@ -13,9 +13,6 @@
 //! 2. The marker advances past a segment only once that segment is durable. It must do so before the recovery point moves past the
 //!    segment, and before compaction or retention changes it.
 //! 3. A synchronous roll, a truncation and a close first sync all segments and remove the marker.
-//!
-//! Records are also durable once they are in the *journal*, the directory's write-ahead log for *atomic writes* (appends to several logs
-//! at once). After a crash, a *replay* of the journal writes them to the segments again.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -43,9 +40,9 @@ pub(crate) struct SyncState {
     ///
     /// - `Some(Offset::NONE)`: no record is known to be, as after loading or a truncation.
     /// - `None`: a failed append was rolled back, so the next atomic write must sync the segment first.
-    journaled: Option<Offset>,
+    journaled_below: Option<Offset>,
     /// Whether there may be a *stray* producer snapshot: one at an offset inside the active segment. A failed roll or `summary.rs` leaves
-    /// one.
+    /// one. It matters to an atomic write and to a clean shutdown.
     has_stray_snapshot: bool,
 }
 
@@ -83,7 +80,7 @@ enum Marker {
     /// The file does not exist, and the next tick creates it.
     Requested,
     /// The file may or may not exist: its creation or removal is running, or has failed.
-    Unsure,
+    Unknown,
     Durable,
 }
 
@@ -129,7 +126,7 @@ impl SyncState {
             marker: Marker::Absent,
             unsynced: VecDeque::new(),
             has_unsynced_rollback: false,
-            journaled: Some(Offset::NONE),
+            journaled_below: Some(Offset::NONE),
             has_stray_snapshot: false,
         }
     }
@@ -151,13 +148,13 @@ impl SyncState {
     /// Records that a failed append was truncated away, without a sync.
     pub(super) fn append_rolled_back(&mut self) {
         self.has_unsynced_rollback = true;
-        self.journaled = None;
+        self.journaled_below = None;
     }
 
     /// Returns the offset below which the records are synced or in the journal. Returns `None` if a replay of the journal could find
     /// the batch of a failed append in the segment.
     pub(super) fn journaled_below(&self) -> Option<Offset> {
-        self.journaled
+        self.journaled_below
     }
 
     pub(super) fn has_stray_snapshot(&self) -> bool {
@@ -168,9 +165,8 @@ impl SyncState {
         self.has_stray_snapshot = may_exist;
     }
 
-    /// Records that the records below `end` are synced or in the journal.
-    pub(super) fn journaled(&mut self, end: Offset) {
-        self.journaled = Some(end);
+    pub(super) fn set_journaled_below(&mut self, end: Offset) {
+        self.journaled_below = Some(end);
     }
 
     pub(crate) fn has_unsynced_rollback(&self) -> bool {
@@ -253,7 +249,7 @@ impl SyncState {
             self.unsynced.is_empty(),
             "a truncation must first sync all rolled segments"
         );
-        self.journaled = Some(Offset::NONE);
+        self.journaled_below = Some(Offset::NONE);
         self.roll = PendingRoll::None;
     }
 
@@ -261,17 +257,14 @@ impl SyncState {
         self.entries = DirEntrySync::NewSegment;
     }
 
-    /// Whether a roll may be deferred. It may not while a synchronous roll is pending, or while the rollback of a failed append is
-    /// unsynced. If there is no durable marker yet, one must be created first. `worth_a_marker` says whether the caller thinks that
-    /// deferring is worth that cost.
+    /// Whether a roll may be deferred. `worth_a_marker` says whether deferring is worth creating a marker, if there is no durable one yet.
     pub(super) fn may_defer(&self, worth_a_marker: bool) -> bool {
         !self.is_roll_pending()
             && !self.has_unsynced_rollback
             && (self.marker == Marker::Durable || worth_a_marker)
     }
 
-    /// Whether a roll can be deferred without any sync first: the marker is durable, no directory entries are due for a sync, and fewer
-    /// than `unsynced_max` segments are queued.
+    /// Whether a roll can be deferred without any sync first.
     pub(super) fn is_ready_to_defer(&self, unsynced_max: usize) -> bool {
         self.marker == Marker::Durable
             && self.entries == DirEntrySync::NoSyncDue
@@ -330,26 +323,26 @@ impl SyncState {
             && !self.is_roll_pending()
             && self.entries == DirEntrySync::NoSyncDue;
         if creates {
-            self.marker = Marker::Unsure;
+            self.marker = Marker::Unknown;
         }
         creates
     }
 
     pub(crate) fn marker_created(&mut self) {
-        debug_assert_eq!(self.marker, Marker::Unsure, "begin_marker must come first");
+        debug_assert_eq!(self.marker, Marker::Unknown, "begin_marker must come first");
         self.marker = Marker::Durable;
     }
 
     /// Records that the marker file was found missing. The next deferred roll creates it again.
     pub(crate) fn marker_lost(&mut self) {
-        self.marker = Marker::Unsure;
+        self.marker = Marker::Unknown;
     }
 
     /// Stops deferring rolls. Returns whether a marker file may exist, which the caller must then remove.
     pub(crate) fn begin_marker_removal(&mut self) -> bool {
         let may_exist = !matches!(self.marker, Marker::Absent | Marker::Requested);
         if may_exist {
-            self.marker = Marker::Unsure;
+            self.marker = Marker::Unknown;
         }
         may_exist
     }

@@ -6,12 +6,11 @@
 //! A truncation can leave a *gap*: offsets just below the new log end offset that have no records. For example, truncating to offset 8
 //! removes a batch with the offsets 5 to 9 as a whole. The log then ends at 8, and the offsets 5 to 7 are a gap.
 //!
-//! The *writer history* (`klog.writers`) records such gaps, so that recovery can tell them from lost records. It also gets a new entry
-//! after each truncation, by which consumers detect that offsets were reused.
+//! The writer history records such gaps, so that recovery can distinguish them from lost records.
 
 use super::WriterGuard;
 use super::roll::draw_jitter_ms;
-use super::unstable::PartlyDeleted;
+use super::unstable::PartlyDeletedTxns;
 use crate::error::{ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
 use crate::io::remove_file_if_exists;
@@ -53,12 +52,10 @@ impl WriterGuard<'_> {
                 .limit_for_truncation(segment.map_or(Offset::ZERO, |s| s.base_offset()));
             self.state.sync.truncated();
             self.state.end = offset;
-            // Discard what is known about transactions that have lost their first batches (`unstable.rs`). The producers will be rebuilt.
-            self.state.partly_deleted = PartlyDeleted::new(offset);
+            self.state.partly_deleted = PartlyDeletedTxns::new(offset);
             // The removed offsets will be reused, so the writer history needs a new entry (see `record_gap`).
             self.state.has_writer_entry = false;
             self.state.set_high_watermark(high_watermark);
-            // `record` reports the removed offsets to cursors and waiters, and `shorten` publishes the new segments and offsets.
             truncation.record(first_removed.max(self.published.start_offset()), offset);
             truncation.shorten(segments, start, end, high_watermark);
         }
@@ -158,7 +155,7 @@ impl WriterGuard<'_> {
             Err(e) if e.is_no_space() || e.kind() == ErrorKind::NoFiles => {}
             Err(e) => return Err(e),
         }
-        // The offsets topic keeps no history (`is_kept` is false). For it, the calls above succeed without recording anything.
+        // The offsets topic keeps no history. For it, the calls above succeed without recording anything.
         let is_recorded = self.state.has_writer_entry && is_kept(self.local);
         // Appends may continue in this segment if the end of its last batch is known, and there is no gap after it or the gap is recorded.
         let may_continue = records_end.is_ok_and(|offset| offset >= end || is_recorded);

@@ -29,7 +29,7 @@ struct Search {
 /// The searches for all transactions whose first batch may be missing. Each search resumes where it stopped, so it reads a batch
 /// header at most once.
 #[derive(Debug)]
-pub(super) struct PartlyDeleted {
+pub(super) struct PartlyDeletedTxns {
     /// The log end offset when the producer state was rebuilt. Below it, a snapshot may refer to batches that no longer exist.
     rebuilt_at: Offset,
     /// The log start offset at the last search.
@@ -38,7 +38,7 @@ pub(super) struct PartlyDeleted {
     searches: BTreeMap<Offset, Search>,
 }
 
-impl PartlyDeleted {
+impl PartlyDeletedTxns {
     pub(super) fn new(rebuilt_at: Offset) -> Self {
         Self {
             rebuilt_at,
@@ -48,7 +48,7 @@ impl PartlyDeleted {
     }
 
     /// Returns the offset below which a transaction's first batch may be missing, if the log start offset is `start`.
-    pub(super) fn limit(&self, start: Offset) -> Offset {
+    pub(super) fn intact_from(&self, start: Offset) -> Offset {
         self.rebuilt_at.max(start)
     }
 
@@ -70,7 +70,8 @@ impl PartlyDeleted {
         }
         self.start = start;
         let mut result = Ok(());
-        for txn in producers.transactions.unstable_below(self.limit(start)) {
+        let intact_from = self.intact_from(start);
+        for txn in producers.transactions.unstable_below(intact_from) {
             let known = earlier.remove(&txn.first_offset);
             // An earlier search is resumed, unless the log start offset has passed its result. Then it starts again.
             let mut search = known.filter(|s| s.offset >= start).unwrap_or(Search {
@@ -89,11 +90,9 @@ impl PartlyDeleted {
     /// Returns the first unstable offset as of the last search. If that search failed, the offset is too low, which is safe.
     pub(super) fn first_unstable(&self, producers: &Producers) -> Option<Offset> {
         let remaining = self.searches.values().map(|search| search.offset);
-        // The lowest first offset among the transactions that begin at or above the limit, and so have lost no batch.
-        let whole = producers
-            .transactions
-            .first_unstable_from(self.limit(self.start));
-        remaining.chain(whole).min()
+        let intact_from = self.intact_from(self.start);
+        let first_intact = producers.transactions.first_unstable_from(intact_from);
+        remaining.chain(first_intact).min()
     }
 
     /// Returns the first remaining offset of the open transaction that stops readers, as of the last search, and its producer.
@@ -102,9 +101,9 @@ impl PartlyDeleted {
         producers: &Producers,
         start: Offset,
     ) -> Option<(Offset, ProducerId)> {
-        let limit = self.limit(start);
-        let mut first = producers.transactions.first_open_from(limit);
-        for txn in producers.transactions.unstable_below(limit) {
+        let intact_from = self.intact_from(start);
+        let mut first = producers.transactions.first_open_from(intact_from);
+        for txn in producers.transactions.unstable_below(intact_from) {
             let search = self.searches.get(&txn.first_offset);
             let offset = search.map_or(txn.first_offset, |search| search.offset);
             if txn.marker.is_none() && first.is_none_or(|(first, _)| offset < first) {

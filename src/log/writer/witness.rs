@@ -9,8 +9,8 @@ use crate::types::Offset;
 pub(crate) trait Witness: std::fmt::Debug + Send + Sync {
     /// Receives the offsets that each batch will have. An error cancels the write, and nothing is stored.
     ///
-    /// At this point each log's writer history (`klog.writers`) ends with the *writer* of these batches: the random id that distinguishes
-    /// them from records that reuse their offsets after a crash or a truncation.
+    /// At this point each log's writer history ends with the *writer* of these batches: the random id that distinguishes them from records
+    /// that reuse their offsets after a crash or a truncation.
     fn announce(&self, batches: &[Range<Offset>]) -> Result<()>;
 
     /// Reports that the announced write has failed. The log will assign its offsets to other records, possibly under the same writer.
