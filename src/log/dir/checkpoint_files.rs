@@ -45,14 +45,14 @@ pub(super) struct CheckpointFiles {
 #[derive(Debug, Default)]
 struct State {
     /// The files that have been read or written, by name.
-    stored: BTreeMap<&'static str, Durable>,
+    stored: BTreeMap<&'static str, OnDisk>,
     /// The content that is still to be written, by file name.
     postponed: BTreeMap<&'static str, Vec<u8>>,
 }
 
 /// What a checkpoint file holds after power loss.
 #[derive(Debug)]
-enum Durable {
+enum OnDisk {
     /// Content that was read, so any program may have written it.
     Read(Vec<u8>),
     /// Content that this process has written.
@@ -65,11 +65,11 @@ enum Durable {
 impl State {
     /// Returns the durable state of a file, and reads the file if this process has not read or written it yet. Startup has synced the
     /// directory, so what is read is durable.
-    fn durable(&mut self, fs: &dyn FileSystem, dir: &Path, name: &'static str) -> Result<&Durable> {
+    fn on_disk(&mut self, fs: &dyn FileSystem, dir: &Path, name: &'static str) -> Result<&OnDisk> {
         if !self.stored.contains_key(name) {
             let content = read_file(fs, &dir.join(name))?;
             self.stored
-                .insert(name, content.map_or(Durable::Missing, Durable::Read));
+                .insert(name, content.map_or(OnDisk::Missing, OnDisk::Read));
         }
         Ok(&self.stored[name])
     }
@@ -83,14 +83,14 @@ impl DirHealth {
         name: &'static str,
     ) -> Result<Option<Offsets>> {
         let mut state = self.checkpoints.state.lock();
-        Ok(match state.durable(fs, self.path(), name) {
-            Ok(Durable::Read(content) | Durable::Written(content)) => {
-                checkpoint::parse(content).ok()
+        match state.on_disk(fs, self.path(), name) {
+            Ok(OnDisk::Read(content) | OnDisk::Written(content)) => {
+                Ok(checkpoint::parse(content).ok())
             }
-            Ok(Durable::Missing) => Some(Offsets::default()),
-            Err(e) if e.is_io() => return Err(e),
-            Ok(Durable::Unknown) | Err(_) => None,
-        })
+            Ok(OnDisk::Missing) => Ok(Some(Offsets::default())),
+            Err(e) if e.is_io() => Err(e),
+            Ok(OnDisk::Unknown) | Err(_) => Ok(None),
+        }
     }
 
     /// Returns the content that the checkpoint file `name` would have with these entries set or removed. Returns `None` unless this process
@@ -102,7 +102,7 @@ impl DirHealth {
     ) -> Option<Vec<u8>> {
         let state = self.checkpoints.state.lock();
         match state.stored.get(name)? {
-            Durable::Written(content) if !state.postponed.contains_key(name) => {
+            OnDisk::Written(content) if !state.postponed.contains_key(name) => {
                 Some(checkpoint::update(str::from_utf8(content).ok()?, changes))
             }
             _ => None,
@@ -119,26 +119,28 @@ impl DirHealth {
     ) -> Result<()> {
         let mut state = self.checkpoints.state.lock();
         if matches!(urgency, Urgency::IfChanged | Urgency::AtClose) {
-            match state.durable(fs, self.path(), name) {
-                Ok(Durable::Read(stored) | Durable::Written(stored)) if *stored == content => {
+            match state.on_disk(fs, self.path(), name) {
+                Ok(OnDisk::Read(stored) | OnDisk::Written(stored)) if *stored == content => {
                     return Ok(());
                 }
                 Err(e) if urgency == Urgency::AtClose && e.is_io() => return Err(e),
-                // The file differs, is missing, is oversized, or has unknown content, so it is replaced. So is an unreadable one, except at shutdown.
+                // The file differs, is missing, is oversized, or has unknown content, so it is replaced. So is an unreadable one, except at
+                // shutdown.
                 _ => {}
             }
         }
-        match self.replace(fs, &mut state, name, &content, urgency) {
-            Err(e)
-                if (e.is_no_space() || e.kind() == ErrorKind::NoFiles)
-                    && urgency == Urgency::BeforeAppend =>
-            {
-                state.postponed.insert(name, content);
-                self.checkpoints.has_postponed.store(true, Ordering::SeqCst);
-                if e.is_no_space() { Ok(()) } else { Err(e) }
+        let Err(error) = self.replace(fs, &mut state, name, &content, urgency) else {
+            return Ok(());
+        };
+        let is_temporary = error.is_no_space() || error.kind() == ErrorKind::NoFiles;
+        if is_temporary && urgency == Urgency::BeforeAppend {
+            state.postponed.insert(name, content);
+            self.checkpoints.has_postponed.store(true, Ordering::SeqCst);
+            if error.is_no_space() {
+                return Ok(());
             }
-            outcome => outcome,
         }
+        Err(error)
     }
 
     /// Whether the log start offset checkpoint was malformed when it was last read.
@@ -174,17 +176,15 @@ impl DirHealth {
         content: &[u8],
         urgency: Urgency,
     ) -> Result<()> {
-        state.stored.insert(name, Durable::Unknown);
-        // `replace_file_unnamed` omits the directory sync, which a shutdown does once for all files.
+        state.stored.insert(name, OnDisk::Unknown);
+        // A shutdown syncs the directory once for all files.
         let replace = if urgency == Urgency::AtClose {
             replace_file_unnamed
         } else {
             replace_file
         };
         replace(fs, &self.path().join(name), content).map_err(|e| self.record_error(e))?;
-        state
-            .stored
-            .insert(name, Durable::Written(content.to_vec()));
+        state.stored.insert(name, OnDisk::Written(content.to_vec()));
         state.postponed.remove(name);
         self.checkpoints
             .has_postponed

@@ -289,7 +289,7 @@ impl EventHub {
         }
     }
 
-    /// Tells every listener that no more events follow, and unsubscribes it.
+    /// Notifies every listener that no more events follow, and unsubscribes it.
     pub(crate) fn end(&self) {
         let mut state = self.state.lock();
         state.has_ended = true;

@@ -52,12 +52,11 @@ pub(super) struct JournalFile {
     half_bytes: u64,
     /// The file position of the next entry.
     position: u64,
-    /// The sequence number of the next entry.
-    next: u64,
+    next_sequence: u64,
     /// The file position at which the current half starts.
-    half_at: u64,
+    half_start: u64,
     /// The sequence number of the first entry in the current half.
-    half_first: u64,
+    half_first_sequence: u64,
     /// The targets of the current half, keyed by the memory address of the segment.
     current: BTreeMap<usize, Target>,
     /// The targets of the other half. They are kept until a durable header has made its entries obsolete.
@@ -91,7 +90,7 @@ impl Journal<'_> {
     /// - `transient`: the part of that growth beyond the normal capacity, which [`Self::trim`] frees again.
     /// - `reused`: the present size of the file.
     pub(crate) fn request_for(&self, bytes: u64) -> Request {
-        let len = self.open.as_ref().map_or(0, |open| open.len);
+        let len = self.len();
         let growth = (ENTRIES_AT + bytes).saturating_sub(len);
         let beyond_capacity = bytes.saturating_sub(self.health.space().journal_bytes());
         Request {
@@ -118,8 +117,7 @@ impl Journal<'_> {
             none => none.insert(JournalFile::create(fs, health).map_err(record_error)?),
         };
         // The segments have allocated disk space for this write, but power loss frees that space, and another program may take it before
-        // the replay. The replay then depends on the directory's *reserve*, the space that klog sets aside for a full disk. So the
-        // reserve must be durable first.
+        // the replay. The replay then depends on the directory's reserve, which must therefore be durable first.
         health.space().sync_reserve().map_err(record_error)?;
         // The pool of file descriptors must not close the file between the write and the sync.
         let _stays_open = open.file.keep_open().map_err(record_error)?;
@@ -133,14 +131,12 @@ impl Journal<'_> {
             open.position.is_multiple_of(ALIGNMENT as u64),
             "a replay finds only aligned entries"
         );
-        // If true, a header that makes the older half obsolete is written, and the sync of this entry will make it durable.
-        let is_older_obsolete = open.retire_older_step(bytes).map_err(record_error)?;
+        let is_older_obsolete = open.sync_share_of_older(bytes).map_err(record_error)?;
         // A restart would not replay the entry if the file was removed, or if another process has taken over the directory.
         health
             .check_still_owns(&health.path().join(journal::FILE))
             .map_err(|e| health.fail(e))?;
-        // Completes the entry with the salt and its sequence number.
-        journal::seal(entry, open.salt, open.next);
+        journal::seal(entry, open.salt, open.next_sequence);
         let written = open.file.write_at(entry, open.position);
         if let Err(error) = written.and_then(|()| open.file.sync()) {
             // The entry may have reached the disk. Zeroing its salt hides it from a replay. The write has certainly failed only if the
@@ -159,7 +155,7 @@ impl Journal<'_> {
             open.forget_older();
         }
         open.position += bytes;
-        open.next += 1;
+        open.next_sequence += 1;
         for (partition, segment) in targets {
             open.current
                 .entry(Arc::as_ptr(segment).addr())
@@ -186,7 +182,9 @@ impl Journal<'_> {
 
     /// Shrinks the file to `len` bytes, which must cover the header. A shorter file needs checkpoints more often.
     pub(crate) fn shrink(&mut self, len: u64) -> Result<()> {
-        if let Some(open) = self.open.as_mut().filter(|open| open.len > len) {
+        if let Some(open) = &mut *self.open
+            && open.len > len
+        {
             // In an offline directory, an entry may not have reached its logs, so it must stay in the journal.
             self.health.check()?;
             let shrunk = open.checkpoint().and_then(|()| open.file.set_len(len));
@@ -258,11 +256,8 @@ impl JournalFile {
         };
         note_atomic_writes(fs, health.path())?;
         // The lowest bit is set, so that zeros never look like an entry.
-        let salt = Uuid::random()?
-            .0
-            .last_chunk()
-            .map_or(0, |bytes| u64::from_be_bytes(*bytes))
-            | 1;
+        let random = Uuid::random()?.0;
+        let salt = random.last_chunk().map_or(0, |b| u64::from_be_bytes(*b)) | 1;
         let file = fs.open(&path, OpenMode::Truncate)?;
         let header = journal::write_header(salt, 1);
         let stored = file.write_at(&header, 0).and_then(|()| file.sync());
@@ -277,9 +272,9 @@ impl JournalFile {
             salt,
             half_bytes: (health.space().journal_bytes() / 2).next_multiple_of(ALIGNMENT as u64),
             position: ENTRIES_AT,
-            next: 1,
-            half_at: ENTRIES_AT,
-            half_first: 1,
+            next_sequence: 1,
+            half_start: ENTRIES_AT,
+            half_first_sequence: 1,
             current: BTreeMap::new(),
             older: Vec::new(),
             older_synced: 0,
@@ -293,17 +288,17 @@ impl JournalFile {
 
     /// Moves `position` to a range of `bytes` that is within the file and holds only obsolete entries. Grows the file if necessary.
     fn make_space(&mut self, bytes: u64, health: &DirHealth) -> Result<()> {
-        let half_end = self.half_at + self.half_bytes;
+        let half_end = self.half_start + self.half_bytes;
         // An oversized entry overwrites both halves, so all earlier entries must be obsolete first. `position` is beyond the end of the
         // half only after such an entry, which must in turn be obsolete before the next one is written.
         if bytes > self.half_bytes || self.position > half_end {
             self.checkpoint()?;
         } else if self.position + bytes > half_end {
             // The current half is full. The other half becomes the current one, once its entries are obsolete.
-            self.retire_older(self.half_first)?;
+            self.make_obsolete_before(self.half_first_sequence)?;
             self.older
                 .extend(std::mem::take(&mut self.current).into_values());
-            self.start_half(if self.half_at == ENTRIES_AT {
+            self.start_half(if self.half_start == ENTRIES_AT {
                 half_end
             } else {
                 ENTRIES_AT
@@ -318,13 +313,11 @@ impl JournalFile {
             .min(self.capacity())
             .max(needed);
         let space = health.space();
-        // Growing to `wanted` is optional, so `if_spare` runs it only if the directory has that much space to spare.
+        // Growing to `wanted` is optional. It may be skipped, or fail harmlessly, as on a full disk.
         match space.if_spare(wanted - self.len, || self.grow(wanted)) {
-            // The growth has failed harmlessly, for example on a full disk. Use the fallback below.
-            Some(Err(e)) if !e.is_disk_failure() => {}
-            Some(grown) => return grown,
-            // The growth was not tried. Use the fallback below.
-            None => {}
+            Some(Ok(())) => return Ok(()),
+            Some(Err(e)) if e.is_disk_failure() => return Err(e),
+            Some(Err(_)) | None => {}
         }
         // There is no space to spare, so the file is reused from its start. It stays shorter, and needs checkpoints more often.
         self.checkpoint()?;
@@ -345,9 +338,9 @@ impl JournalFile {
             self.current.is_empty(),
             "the targets of the previous half must not be left in the new one"
         );
-        self.half_at = at;
+        self.half_start = at;
         self.position = at;
-        self.half_first = self.next;
+        self.half_first_sequence = self.next_sequence;
     }
 
     /// Syncs this entry's share of the older targets. The share is chosen so that all are synced when the current half is full, assuming
@@ -355,17 +348,17 @@ impl JournalFile {
     ///
     /// Once all are synced, this writes a header that makes the other half obsolete, and returns true. The caller's sync makes that
     /// header durable.
-    fn retire_older_step(&mut self, bytes: u64) -> Result<bool> {
+    fn sync_share_of_older(&mut self, bytes: u64) -> Result<bool> {
         if self.older.is_empty() {
             return Ok(false);
         }
-        let entries_left = (self.half_at + self.half_bytes - self.position) / bytes;
+        let entries_left = (self.half_start + self.half_bytes - self.position) / bytes;
         let left = self.older.len() - self.older_synced;
         self.sync_older(left.div_ceil(to_usize(entries_left.max(1))))?;
         if self.older_synced < self.older.len() {
             return Ok(false);
         }
-        self.write_header(self.half_first).map(|()| true)
+        self.write_header(self.half_first_sequence).map(|()| true)
     }
 
     /// Syncs up to `count` more of the older targets.
@@ -387,9 +380,9 @@ impl JournalFile {
     }
 
     /// Syncs the older targets, and durably makes the entries before the sequence number `first` obsolete.
-    fn retire_older(&mut self, first: u64) -> Result<()> {
+    fn make_obsolete_before(&mut self, first: u64) -> Result<()> {
         // There is nothing to do if the older half is already obsolete, and `first` keeps every entry of the current half.
-        if self.older.is_empty() && first == self.half_first {
+        if self.older.is_empty() && first == self.half_first_sequence {
             return Ok(());
         }
         self.sync_older(usize::MAX)?;
@@ -418,7 +411,7 @@ impl JournalFile {
     /// Syncs all targets, makes all entries obsolete, and continues at the start of the file.
     fn checkpoint(&mut self) -> Result<()> {
         self.current.values().try_for_each(Target::sync)?;
-        self.retire_older(self.next)?;
+        self.make_obsolete_before(self.next_sequence)?;
         self.current.clear();
         self.start_half(ENTRIES_AT);
         Ok(())

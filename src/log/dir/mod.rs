@@ -129,14 +129,14 @@ pub struct DirHealth {
     lock: OnceLock<Weak<dyn FileLock>>,
     shared: Arc<Shared>,
     /// For each log, the list of its waiting threads. They are woken when the directory goes offline.
-    waits: Mutex<Vec<Weak<dyn Wake>>>,
-    names: NewNames,
+    waiters: Mutex<Vec<Weak<dyn Wake>>>,
+    names: NameChanges,
     /// When an operation last failed for lack of space, in monotonic time.
     full_at: Mutex<Option<TimestampMs>>,
     checkpoints: CheckpointFiles,
     /// The directory's size limit and free space.
     space: Arc<Space>,
-    /// The redo journal, which makes an *atomic write* (one append to several logs) durable. `None` until the first such write.
+    /// `None` until the first atomic write.
     journal: Mutex<Option<journal::JournalFile>>,
     /// Held while an atomic write makes its records visible to readers, log by log. That needs no I/O, so a wait for it is short.
     visibility: Mutex<()>,
@@ -149,9 +149,8 @@ pub struct NewName(u64);
 /// Numbers the creations and removals of partition directories, so that one sync of the log directory can cover several. A *name* is the
 /// entry of a partition directory in the log directory.
 #[derive(Debug, Default)]
-struct NewNames {
-    /// The sequence number of the last change.
-    made: AtomicU64,
+struct NameChanges {
+    last_change: AtomicU64,
     /// The changes up to this sequence number are synced.
     durable: Mutex<u64>,
     /// The sequence number of the last removal, or 0.
@@ -191,8 +190,8 @@ impl DirHealth {
             broken_log: OnceBox::new(),
             lock: OnceLock::new(),
             shared,
-            waits: Mutex::default(),
-            names: NewNames::default(),
+            waiters: Mutex::default(),
+            names: NameChanges::default(),
             full_at: Mutex::default(),
             checkpoints: CheckpointFiles::default(),
             journal: Mutex::default(),
@@ -234,7 +233,7 @@ impl DirHealth {
     /// Records a new partition directory. [`Self::sync_name`] makes its entry durable.
     #[must_use]
     pub(crate) fn name_made(&self) -> NewName {
-        NewName(self.names.made.fetch_add(1, Ordering::SeqCst) + 1)
+        NewName(self.names.last_change.fetch_add(1, Ordering::SeqCst) + 1)
     }
 
     /// Makes an entry and all earlier ones durable, so logs that were created together share one sync.
@@ -246,9 +245,9 @@ impl DirHealth {
         // A failed sync is never retried: the retry would succeed although the entries may be lost.
         self.check()?;
         // The counter is read before the sync, because the sync may miss entries that are created while it runs.
-        let made = self.names.made.load(Ordering::SeqCst);
+        let last_change = self.names.last_change.load(Ordering::SeqCst);
         fs.sync_dir(&self.path).map_err(|e| self.record_error(e))?;
-        *durable = made;
+        *durable = last_change;
         Ok(())
     }
 
@@ -335,8 +334,8 @@ impl DirHealth {
                 ..Event::new(EventKind::DirOffline, self.monitor().now()).with_error(&error)
             });
             // After the failure is stored, because the waiters check it.
-            let waits = std::mem::take(&mut *self.waits.lock());
-            for list in waits.iter().filter_map(Weak::upgrade) {
+            let waiters = std::mem::take(&mut *self.waiters.lock());
+            for list in waiters.iter().filter_map(Weak::upgrade) {
                 list.wake();
             }
         }
@@ -346,12 +345,12 @@ impl DirHealth {
     /// Registers the waiters of a log, to be woken when the directory goes offline. The caller must call [`Self::check`] afterwards,
     /// because the directory may be offline already.
     pub(super) fn wake_when_offline(&self, list: Weak<dyn Wake>) {
-        let mut waits = self.waits.lock();
+        let mut waiters = self.waiters.lock();
         // Drops the lists of deleted logs. That is done only when the vector would otherwise grow, so that most calls skip the scan.
-        if waits.len() == waits.capacity() {
-            waits.retain(|list| list.strong_count() > 0);
+        if waiters.len() == waiters.capacity() {
+            waiters.retain(|list| list.strong_count() > 0);
         }
-        waits.push(list);
+        waiters.push(list);
     }
 
     /// Takes the directory offline, like [`Self::fail`], if `error` may have lost data: an I/O error in a change, or any failed sync.

@@ -71,12 +71,10 @@ impl Monitor {
         self.clock.now()
     }
 
-    /// Returns the monotonic time.
     pub(crate) fn monotonic(&self) -> TimestampMs {
         self.clock.monotonic()
     }
 
-    /// Returns the hub through which events are published.
     pub(crate) fn events(&self) -> &EventHub {
         &self.events
     }
@@ -121,7 +119,6 @@ impl Monitor {
         PinCount { total, bytes }
     }
 
-    /// Returns the flush statistics.
     pub(crate) fn flushes(&self) -> FlushStats {
         FlushStats {
             count: self.flush_count.load(Ordering::Relaxed),

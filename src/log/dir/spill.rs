@@ -33,7 +33,7 @@ use crate::types::{TimestampMs, to_usize};
 thread_local! {
     /// `None` outside [`allow`]. Inside it, whether a file has been spilled. The permission is per thread, because a concurrent append
     /// must fail on a full disk, not spill.
-    static SCOPE: Cell<Option<bool>> = const { Cell::new(None) };
+    static HAS_SPILLED: Cell<Option<bool>> = const { Cell::new(None) };
 }
 
 /// Runs `work`, and allows this thread to spill files meanwhile.
@@ -41,21 +41,21 @@ pub(crate) fn allow<T>(work: impl FnOnce() -> T) -> T {
     struct Restore(Option<bool>);
     impl Drop for Restore {
         fn drop(&mut self) {
-            SCOPE.set(self.0);
+            HAS_SPILLED.set(self.0);
         }
     }
-    let _restore = Restore(SCOPE.replace(Some(false)));
+    let _restore = Restore(HAS_SPILLED.replace(Some(false)));
     work()
 }
 
 /// Whether this thread is inside [`allow`].
 pub(crate) fn is_allowed() -> bool {
-    SCOPE.get().is_some()
+    HAS_SPILLED.get().is_some()
 }
 
 /// Whether this thread has spilled a file in its current call of [`allow`].
 pub(crate) fn has_spilled() -> bool {
-    SCOPE.get() == Some(true)
+    HAS_SPILLED.get() == Some(true)
 }
 
 /// Returns the kind of a live segment file or producer snapshot, and `None` for any other path.
@@ -224,7 +224,7 @@ impl SpillFs {
         self.spilled
             .change(|files| files.insert(path.to_path_buf(), Arc::clone(&file)));
         // For `has_spilled`. Outside `allow`, the value stays `None`.
-        SCOPE.set(SCOPE.get().map(|_| true));
+        HAS_SPILLED.set(HAS_SPILLED.get().map(|_| true));
         if remove_file_if_exists(&*self.disk, path)?
             && let Some(dir) = path.parent()
         {
@@ -260,8 +260,8 @@ impl FileSystem for SpillFs {
                 let is_new_segment =
                     || kind_of(path) == Some(SegmentFileKind::Log) && self.disk.stat(path).is_err();
                 return match self.disk.open(path, mode) {
-                    // `essential` lets the call use the space that klog has set aside for a full disk. A new segment may do that, because
-                    // retention can delete the active segment only once it has a successor.
+                    // A new segment may use the reserved space, because retention can delete the active segment only once it has a
+                    // successor.
                     Err(e) if e.is_no_space() && is_new_segment() => {
                         self.spaces.essential(|| self.disk.open(path, mode))
                     }

@@ -1,8 +1,7 @@
 //! The syncs that logs request from the manager. The manager runs them in `tick`, which the application or the background thread calls.
 //! There are two kinds: the syncs of deferred rolls, and flushes for `flush.ms`.
 //!
-//! A *deferred roll* starts a new segment without waiting for the sync of the old one. It needs a *roll marker*, a file that tells
-//! recovery which segments may be unsynced.
+//! `writer/sync_state.rs` describes deferred rolls and the roll marker.
 //!
 //! The first unflushed append schedules a flush of its log, `flush.ms` later. If `log.flush.scheduler.interval.ms` is set, nothing is
 //! scheduled, and Kafka's periodic check applies instead. Without either key the delay is [`SyncRequests::default_delay_ms`].
@@ -29,13 +28,13 @@ pub(crate) struct SyncRequests {
     /// `klog.roll.defer.min.bytes`.
     defer_bytes_min: u64,
     /// Whether a log has a rolled segment to sync, or needs a roll marker.
-    has_rolls: AtomicBool,
+    has_roll_request: AtomicBool,
     /// False if `log.flush.scheduler.interval.ms` is set.
     schedules_flushes: bool,
     /// The scheduled flushes, ordered by the time at which they are due.
     flushes: Mutex<BTreeSet<(TimestampMs, TopicPartition)>>,
     /// The shortest `flush.ms` that any log has had.
-    shortest_ms: Mutex<Option<i64>>,
+    shortest_flush_ms: Mutex<Option<i64>>,
     wake: Arc<Bell>,
 }
 
@@ -72,12 +71,12 @@ impl SyncRequests {
 
     /// Sets the roll request without waking the background thread. After a failed sync, this leaves the retry to the next tick.
     pub(crate) fn keep_roll_request(&self) {
-        self.has_rolls.store(true, Ordering::SeqCst);
+        self.has_roll_request.store(true, Ordering::SeqCst);
     }
 
     /// Returns whether a roll sync was requested, and clears the request.
     pub(crate) fn take_roll_request(&self) -> bool {
-        self.has_rolls.swap(false, Ordering::SeqCst)
+        self.has_roll_request.swap(false, Ordering::SeqCst)
     }
 
     /// Records the shortest delay of a log's flush, for [`Self::horizon`].
@@ -88,7 +87,7 @@ impl SyncRequests {
             config.flush_ms
         };
         if self.schedules_flushes && flush_ms < i64::MAX {
-            let mut shortest = self.shortest_ms.lock();
+            let mut shortest = self.shortest_flush_ms.lock();
             *shortest = Some(shortest.map_or(flush_ms, |ms| ms.min(flush_ms)));
         }
     }
@@ -129,7 +128,7 @@ impl SyncRequests {
     /// Returns the earliest time at which an append after `now` can make a flush due. An append cannot wake an application that calls
     /// `tick` itself, so that application must call it again by then.
     pub(crate) fn horizon(&self, now: TimestampMs) -> TimestampMs {
-        let shortest_ms = self.shortest_ms.lock().unwrap_or(i64::MAX);
-        TimestampMs(now.0.saturating_add(shortest_ms.max(1)))
+        let shortest_flush_ms = self.shortest_flush_ms.lock().unwrap_or(i64::MAX);
+        TimestampMs(now.0.saturating_add(shortest_flush_ms.max(1)))
     }
 }

@@ -20,9 +20,9 @@ use crate::segment::{Segment, Verified};
 use crate::types::{LeaderEpoch, Offset, to_usize};
 
 /// The most batches of one segment that may wait for recovery. Each takes about 150 bytes, and a control batch also its own bytes.
-const WAITING_MAX: usize = 8192;
+const QUEUED_BATCHES_MAX: usize = 8192;
 /// The most segments that may wait for recovery. Small segments are scanned faster than they are recovered.
-const SEGMENTS_MAX: usize = 32;
+const QUEUED_SEGMENTS_MAX: usize = 32;
 
 /// A message from a helper thread about its segment. Batches arrive in log order.
 enum Message {
@@ -93,13 +93,11 @@ impl SegmentScan {
                 Ok(Message::Done(verified)) => return verified,
                 Err(TryRecvError::Empty) => self.bell.sleep(ticket, Deadline::NEVER),
                 Err(TryRecvError::Disconnected) => {
-                    return Err(Error::new(
-                        ErrorKind::Bug,
-                        format!(
-                            "the thread that looked at segment {} ended early",
-                            segment.base_offset()
-                        ),
-                    ));
+                    let text = format!(
+                        "the thread that looked at segment {} ended early",
+                        segment.base_offset()
+                    );
+                    return Err(Error::new(ErrorKind::Bug, text));
                 }
             }
         }
@@ -156,7 +154,7 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
             if self.scans.contains_key(&segment.base_offset()) {
                 continue;
             }
-            if self.scans.len() >= SEGMENTS_MAX {
+            if self.scans.len() >= QUEUED_SEGMENTS_MAX {
                 return;
             }
             let Some(spare) = self.spare.take() else {
@@ -164,7 +162,7 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
             };
             // The channel allocates its capacity at once, so limit it to the most batches that fit in the segment, plus the last message.
             let batches = to_usize(segment.size_bytes()) / HEADER_BYTES + 1;
-            let (sender, scan) = SegmentScan::new(batches.min(WAITING_MAX));
+            let (sender, scan) = SegmentScan::new(batches.min(QUEUED_BATCHES_MAX));
             let progress = self.progress;
             let scanned = Arc::clone(segment);
             let is_cancelled = Arc::clone(&self.is_cancelled);
@@ -194,9 +192,7 @@ fn scan_segment(
     let cancelled = || Error::new(ErrorKind::Cancelled, "the recovery went another way");
     // The leader epoch of the last batch that was sent.
     let mut epoch: Option<LeaderEpoch> = None;
-    // The latest batch, if it was not sent.
-    let mut last = None;
-    // `Offset::NONE`: the scan is given no recovery point at which a batch is known to end.
+    let mut unsent = None;
     let verified = segment.verify_within(limit, Offset::NONE, |header, control| {
         if is_cancelled.load(Ordering::SeqCst) {
             return Err(cancelled());
@@ -210,11 +206,11 @@ fn scan_segment(
         }
         // A batch that continues the leader epoch and has no producer changes no state. It is held back, and sent only if it is the last.
         if epoch == Some(header.leader_epoch) && !header.has_producer_id() {
-            last = Some(*header);
+            unsent = Some(*header);
             return Ok(());
         }
         epoch = Some(header.leader_epoch);
-        last = None;
+        unsent = None;
         let control = control.map(|batch| Box::from(batch.bytes()));
         if !sender.send(Message::Batch(*header, control)) {
             return Err(cancelled());
@@ -222,7 +218,7 @@ fn scan_segment(
         Ok(())
     });
     // Recovery needs the last batch of magic 2, because it sets the offset up to which the producer state is complete.
-    if let Some(header) = last
+    if let Some(header) = unsent
         && !sender.send(Message::Batch(header, None))
     {
         return;

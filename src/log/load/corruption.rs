@@ -4,14 +4,12 @@
 //!
 //! `Custody` says who is loading the log. Normal loading (`Custody::Quarantine`) saves the bytes in the *quarantine*, a subdirectory of
 //! the partition, before it truncates them. `klog repair` has saved them itself, and a dry run or a read-only open changes no file.
-//!
-//! To *salvage* a segment is to rewrite it without its corrupt batches, instead of truncating the log there.
 
 use std::path::Path;
 use std::sync::Arc;
 
 use super::quarantine::Quarantine;
-use super::{Attempt, Interrupt, LoadOptions, Loader, Restart, SPARED};
+use super::{Interrupt, LoadOptions, LoadResult, Loader, Restart, SPARED_ADVICE};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
 use crate::io::FileSystem;
@@ -23,11 +21,11 @@ use crate::segment::{Consumer, Corruption, Segment};
 use crate::types::Offset;
 
 /// A truncation that the corruption policy has allowed.
-pub(super) struct Truncation {
+pub(super) struct AllowedTruncation {
     /// Whether the truncated bytes had been flushed.
     pub(super) is_flushed: bool,
     /// Whether the truncated bytes are only unused space: zeros, where no batch is known to have been written.
-    pub(super) is_unused: bool,
+    pub(super) is_unused_space: bool,
     /// The text for the load report.
     pub(super) text: String,
 }
@@ -40,21 +38,21 @@ impl Loader<'_> {
         segment: &Segment,
         limit: Offset,
         lost: &Corruption,
-    ) -> Attempt<Truncation> {
+    ) -> LoadResult<AllowedTruncation> {
         let path = segment.path(SegmentFileKind::Log);
         let mut later = self
             .segments
             .iter()
             .rev()
             .take_while(|s| s.base_offset() > segment.base_offset());
-        // Intact data follows if the invalid range ends before the file does (`!is_tail`), or if a later segment has records. But a later
-        // segment counts only if this one was synced before the roll. The segments from `unsynced_from` on may not have been, so power
-        // loss can tear one of them and keep its successor.
+        // Intact data follows if the invalid range ends before the file does, or if a later segment has records. But a later segment counts
+        // only if this one was synced before the roll. The segments from `unsynced_from` on may not have been, so power loss can tear one
+        // of them and keep its successor.
         let was_synced = segment.base_offset() < self.unsynced_from;
         let has_intact = !lost.is_tail || was_synced && later.any(|s| s.size_bytes() > 0);
         // The truncation would remove flushed data in two cases:
         // - It removes a record between the log start offset and the recovery point. Offsets that never had records do not count. The
-        //   writer history (the file `klog.writers`) lists such offset gaps.
+        //   writer history lists such offset gaps.
         // - Intact data follows, and the shutdown was clean. That data was flushed, whatever the recovery point is.
         let history = read_writer_history(&**self.fs, self.dir)?;
         let is_flushed = history.has_flushed_from(
@@ -71,7 +69,7 @@ impl Loader<'_> {
         match policy.verdict(damage) {
             // This log is *spared*: the running command works on other logs, and must not change this one.
             _ if is_corruption && self.rules.is_spared => {
-                let text = format!("{}: {lost}; {SPARED}", path.display());
+                let text = format!("{}: {lost}; {SPARED_ADVICE}", path.display());
                 return Err(Error::new(ErrorKind::Cancelled, text).in_file(&path).into());
             }
             // A read-only log removes nothing, and its reads report the range.
@@ -93,19 +91,20 @@ impl Loader<'_> {
         }
         self.has_truncated_corruption |= is_flushed;
         // A read-only log ends before the corruption, and reports it to its readers.
-        self.is_blocked |= is_corruption && matches!(self.rules.custody, Custody::ReadOnly);
+        self.stopped_at_corruption |=
+            is_corruption && matches!(self.rules.custody, Custody::ReadOnly);
         let removed = lost.bytes.start..segment.size_bytes();
         let bytes = removed.end - removed.start;
         // A crash leaves the preallocated zeros at the end of a segment. They are unused space, not lost data. A clean shutdown trims
         // them, so after one, zeros are reported like other invalid bytes.
-        let is_unused = !is_corruption
-            && self.options.shutdown != Shutdown::Clean
+        let may_be_unused = !is_corruption && self.options.shutdown != Shutdown::Clean;
+        let is_unused_space = may_be_unused
             && match lost.is_zero_tail(&**segment.file()) {
-                // This process only reads the log, and the process that owns the log has just trimmed the zeros.
+                // The log is read-only, and its owner has just trimmed the zeros.
                 Err(e) if e.is_changed_meanwhile() => true,
                 is_zero => is_zero?,
             };
-        let mut text = if is_unused {
+        let mut text = if is_unused_space {
             format!("{bytes} unused bytes after the last batch")
         } else {
             format!("truncated {bytes} bytes: {lost}")
@@ -136,9 +135,9 @@ impl Loader<'_> {
         if is_synced {
             self.unlist(segment.base_offset())?;
         }
-        Ok(Truncation {
+        Ok(AllowedTruncation {
             is_flushed,
-            is_unused,
+            is_unused_space,
             text,
         })
     }
@@ -218,16 +217,12 @@ pub(super) fn salvage(
             notes.note(FindingKind::Recovered, text);
         }
         let place = quarantine.dir.display();
-        notes.note(
-            FindingKind::Recovered,
-            format!("salvaged segment {base}, keeping the dropped bytes in {place}"),
-        );
+        let text = format!("salvaged segment {base}, keeping the dropped bytes in {place}");
+        notes.note(FindingKind::Recovered, text);
     }
     for lost in plan.missing() {
-        notes.note(
-            FindingKind::Recovered,
-            format!("accepted the loss of {lost}"),
-        );
+        let text = format!("accepted the loss of {lost}");
+        notes.note(FindingKind::Recovered, text);
     }
     plan.accept_losses(&**fs, dir)
 }

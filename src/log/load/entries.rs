@@ -36,22 +36,20 @@ pub(super) fn segment_files(entries: &[DirEntry]) -> Vec<SegmentFile> {
 
 /// Adds a finding for each entry that belongs neither to Kafka nor to klog. Loading ignores these (tests/spec/hard-cases.md HC21).
 pub(super) fn note_foreign_entries(entries: &[DirEntry], notes: &mut LoadNotes) {
-    let mut names: Vec<_> = entries.iter().collect();
-    names.sort_by(|a, b| a.name.cmp(&b.name));
-    for entry in names {
-        let known = entry.kind == EntryKind::File
-            && (SegmentFile::parse(&entry.name).is_some() || is_fixed_name(&entry.name));
-        if !known && entry.name != QUARANTINE_DIR && entry.name != key_index::DIR {
-            notes.note(
-                FindingKind::Ignored,
-                format!("left {} alone: no file of Kafka's", entry.name.display()),
-            );
+    let mut sorted: Vec<_> = entries.iter().collect();
+    sorted.sort_by(|a, b| a.name.cmp(&b.name));
+    for entry in sorted {
+        let is_known = entry.kind == EntryKind::File
+            && (SegmentFile::parse(&entry.name).is_some() || is_metadata_file(&entry.name));
+        if !is_known && entry.name != QUARANTINE_DIR && entry.name != key_index::DIR {
+            let text = format!("left {} alone: no file of Kafka's", entry.name.display());
+            notes.note(FindingKind::Ignored, text);
         }
     }
 }
 
 /// Whether `name` is one of the checkpoint and metadata files of a partition, or the temporary file of one.
-fn is_fixed_name(name: &std::ffi::OsStr) -> bool {
+fn is_metadata_file(name: &std::ffi::OsStr) -> bool {
     let name = name.to_string_lossy();
     let plain = name.strip_suffix(".tmp").unwrap_or(&name);
     plain == epoch_checkpoint::FILE
@@ -82,14 +80,12 @@ pub(super) fn read_topic_id(
         Err(e) => {
             fs.rename(&path, &dir.join(partition_metadata::CORRUPT_FILE))?;
             fs.sync_dir(dir)?;
-            notes.note(
-                FindingKind::Repaired,
-                format!(
-                    "renamed {} to {}: {e}",
-                    partition_metadata::FILE,
-                    partition_metadata::CORRUPT_FILE
-                ),
+            let text = format!(
+                "renamed {} to {}: {e}",
+                partition_metadata::FILE,
+                partition_metadata::CORRUPT_FILE
             );
+            notes.note(FindingKind::Repaired, text);
             Ok(None)
         }
     }

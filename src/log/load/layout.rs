@@ -41,12 +41,12 @@ pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
     let mut shadowed = Vec::new();
     // The segment with the highest end offset so far, and that offset. They are not one `Option`, because the compiler would then
     // compare the offset before it is initialized, which valgrind reports in users' programs.
-    let mut furthest: Option<&Arc<Segment>> = None;
+    let mut max_end_segment: Option<&Arc<Segment>> = None;
     let mut max_end = Offset(i64::MIN);
     // `limit` is the next base offset, or `MAX` for the last segment.
     for (segment, limit) in with_limits(segments, Offset::MAX) {
         let base = segment.base_offset();
-        match furthest {
+        match max_end_segment {
             // The usual case: an earlier segment ends exactly at this base offset, which confirms the name.
             Some(_) if max_end == base => {}
             Some(_) if max_end > base && segment.size_bytes() == 0 => shadowed.push(base),
@@ -74,7 +74,7 @@ pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
                 end = valid_end(segment, limit)?;
             }
             if end >= max_end {
-                furthest = Some(segment);
+                max_end_segment = Some(segment);
                 max_end = end;
             }
         }

@@ -36,7 +36,7 @@ use crate::types::Offset;
 /// Completes or undoes an interrupted swap in `dir` and removes its `.deleted` files, like the first step of loading.
 pub(crate) fn settle_swaps(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     let files = super::list_segment_files(fs, dir)?;
-    settle(fs, dir, files, &mut LoadNotes::default()).map(drop)
+    clean_up(fs, dir, files, &mut LoadNotes::default()).map(drop)
 }
 
 /// Returns the file name of the *start marker* for the segment at `base`. The marker is an empty `.snapshot.swap` file. Kafka never swaps
@@ -52,14 +52,14 @@ pub(crate) fn start_marker(base: Offset) -> SegmentFile {
 
 /// Removes or renames all `.cleaned`, `.swap` and `.deleted` files. `files` lists the segment files of `dir`, sorted by offset.
 /// Returns whether the directory has changed.
-pub(super) fn settle(
+pub(super) fn clean_up(
     fs: &dyn FileSystem,
     dir: &Path,
     mut files: Vec<SegmentFile>,
     notes: &mut LoadNotes,
 ) -> Result<bool> {
     debug_assert!(files.is_sorted(), "a swap is completed in offset order");
-    let mut changed = false;
+    let mut dir_changed = false;
     // A killed process may have left its last rename unsynced. The steps below rely on the names, so those must be durable first.
     if files.iter().any(|f| f.state != FileState::Live) {
         fs.sync_dir(dir)?;
@@ -69,22 +69,14 @@ pub(super) fn settle(
     let min_cleaned = in_state(&files, FileState::Cleaned).map(|f| f.offset).min();
     let is_incomplete_swap =
         |f: &SegmentFile| f.state == FileState::Swap && min_cleaned.is_some_and(|c| f.offset >= c);
-    for file in files
-        .iter()
-        .filter(|f| f.state == FileState::Cleaned || is_incomplete_swap(f))
-    {
-        notes.note(
-            FindingKind::Repaired,
-            format!("removed {}: its replacement was not complete", file.name()),
-        );
+    let is_incomplete = |f: &SegmentFile| f.state == FileState::Cleaned || is_incomplete_swap(f);
+    for file in files.iter().filter(|f| is_incomplete(f)) {
+        let text = format!("removed {}: its replacement was not complete", file.name());
+        notes.note(FindingKind::Repaired, text);
     }
-    changed |= remove_all(fs, dir, files.iter().filter(|f| is_incomplete_swap(f)))?;
-    changed |= remove_all(fs, dir, in_state(&files, FileState::Cleaned))?;
-    files.retain(|f| match f.state {
-        FileState::Live | FileState::Deleted => true,
-        FileState::Swap => !is_incomplete_swap(f),
-        FileState::Cleaned => false,
-    });
+    dir_changed |= remove_all(fs, dir, files.iter().filter(|f| is_incomplete_swap(f)))?;
+    dir_changed |= remove_all(fs, dir, in_state(&files, FileState::Cleaned))?;
+    files.retain(|f| !is_incomplete(f));
 
     // If the `.swap` files are the parts of a split, `old` is the `.log` that was split. No `.swap` file then remains for the code below.
     if let Some(old) = super::split::find_old_segment(fs, dir, &files)? {
@@ -92,49 +84,45 @@ pub(super) fn settle(
         notes.note(FindingKind::Repaired, text);
         finish_split(fs, dir, &files, old)?;
         files = super::list_segment_files(fs, dir)?;
-        changed = true;
+        dir_changed = true;
     }
     match check_swaps(fs, dir, &files)? {
         Swaps::None => {}
         Swaps::Broken(broken, problem) => {
-            notes.note(
-                FindingKind::Repaired,
-                format!(
-                    "removed a set of .swap files, kept the segments: {}: {problem}",
-                    broken.name()
-                ),
+            let text = format!(
+                "removed a set of .swap files, kept the segments: {}: {problem}",
+                broken.name()
             );
+            notes.note(FindingKind::Repaired, text);
             let originals = originals_of(&files);
-            changed |= restore_originals(fs, dir, &originals, notes)?;
+            dir_changed |= restore_originals(fs, dir, &originals, notes)?;
             // The broken file is deleted last. Without it, the next startup would take the rest for a complete set.
             let swaps = in_state(&files, FileState::Swap);
-            changed |= remove_all(fs, dir, swaps.filter(|&f| *f != broken))?;
-            changed |= remove_all(fs, dir, [&broken])?;
+            dir_changed |= remove_all(fs, dir, swaps.filter(|&f| *f != broken))?;
+            dir_changed |= remove_all(fs, dir, [&broken])?;
             files.retain(|f| f.state != FileState::Swap && !originals.contains(f));
         }
         Swaps::Complete(range) => {
-            notes.note(
-                FindingKind::Repaired,
-                format!(
-                    "finished replacing offsets {} to {}",
-                    range.start, range.end
-                ),
+            let text = format!(
+                "finished replacing offsets {} to {}",
+                range.start, range.end
             );
+            notes.note(FindingKind::Repaired, text);
             // The old files are those within `range`, and those at the base offset of a new segment. The second test is for an empty
             // new segment: it covers no offset, so `range` may miss the old segment that it replaces.
             let old = in_state(&files, FileState::Live)
                 .filter(|f| range.contains(&f.offset) || has_replacement(&files, f));
-            changed |= remove_all(fs, dir, old)?;
+            dir_changed |= remove_all(fs, dir, old)?;
         }
     }
     // The `.deleted` files are removed only now, because undoing a broken swap restores some of them.
-    changed |= remove_all(fs, dir, in_state(&files, FileState::Deleted))?;
-    changed |= apply_start_marker(fs, dir, &mut files)?;
-    changed |= rename_swaps(fs, dir, &files)?;
-    if changed {
+    dir_changed |= remove_all(fs, dir, in_state(&files, FileState::Deleted))?;
+    dir_changed |= apply_start_marker(fs, dir, &mut files)?;
+    dir_changed |= rename_swaps(fs, dir, &files)?;
+    if dir_changed {
         fs.sync_dir(dir)?;
     }
-    Ok(changed)
+    Ok(dir_changed)
 }
 
 /// Completes the split of the segment whose `.log` is `old`, and leaves that file as `.deleted`.
@@ -250,10 +238,8 @@ fn restore_originals(
     let bases: BTreeSet<Offset> = originals.iter().map(|f| f.offset).collect();
     for &base in bases.iter().rev() {
         for original in originals.iter().filter(|f| f.offset == base) {
-            notes.note(
-                FindingKind::Repaired,
-                format!("took back {}", original.name()),
-            );
+            let text = format!("took back {}", original.name());
+            notes.note(FindingKind::Repaired, text);
             rename_to_live(fs, dir, original)?;
         }
         fs.sync_dir(dir)?;
@@ -301,7 +287,10 @@ enum Swaps {
 fn check_swaps(fs: &dyn FileSystem, dir: &Path, files: &[SegmentFile]) -> Result<Swaps> {
     let mut range: Option<Range<Offset>> = None;
     for swap in in_state(files, FileState::Swap).filter(|f| f.kind == SegmentFileKind::Log) {
-        let end = match whole_segment_end(fs, &dir.join(swap.name()), swap.offset)? {
+        let file = fs.open(&dir.join(swap.name()), OpenMode::Read)?;
+        let len = file.len()?;
+        let checked = BatchScan::new(file, 0..len).end_of_valid(swap.offset)?;
+        let end = match checked {
             Ok(end) => end,
             Err(problem) => return Ok(Swaps::Broken(*swap, problem)),
         };
@@ -311,16 +300,4 @@ fn check_swaps(fs: &dyn FileSystem, dir: &Path, files: &[SegmentFile]) -> Result
         });
     }
     Ok(range.map_or(Swaps::None, Swaps::Complete))
-}
-
-/// Checks that a file holds only valid batches, with increasing offsets from `base` on. The inner result is the offset after the
-/// last batch, or a description of the problem. The outer error is an I/O error.
-fn whole_segment_end(
-    fs: &dyn FileSystem,
-    path: &Path,
-    base: Offset,
-) -> Result<std::result::Result<Offset, String>> {
-    let file = fs.open(path, OpenMode::Read)?;
-    let len = file.len()?;
-    BatchScan::new(file, 0..len).end_of_valid(base)
 }

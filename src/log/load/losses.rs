@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::quarantine::Quarantine;
-use super::{Attempt, Interrupt, Loader, Restart, Source, open_all};
+use super::{Interrupt, LoadResult, Loader, Restart, Source, open_all};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{self, RECOVERY_POINT_FILE};
 use crate::format::manifest::{LostSegment, Manifest};
@@ -32,8 +32,8 @@ pub(super) fn evidence_of_losses(source: Source<'_>, has_manifest: bool) -> Opti
     (!source.options.config.rules.follows_kafka && is_clean).then_some(Evidence::LeftoverIndexes)
 }
 
-/// Returns the log start offset: the higher of the checkpointed one and the manifest's, so that a damaged checkpoint brings no deleted
-/// record back.
+/// Returns the log start offset: the higher of the checkpointed one and the manifest's, so that a damaged checkpoint makes no deleted
+/// record readable again.
 pub(super) fn log_start(source: Source<'_>, manifest: &Manifest) -> Result<Offset> {
     let options = source.options;
     // A clean shutdown leaves a recovery point at or above the log start offset. A start beyond both that and the records is therefore
@@ -56,7 +56,7 @@ pub(super) fn check_segments(
     stored: &Manifest,
     files: &[SegmentFile],
     evidence: Evidence,
-) -> Attempt<Option<String>> {
+) -> LoadResult<Option<String>> {
     let (fs, dir) = (&**source.fs, &**source.dir);
     let is_owner = source.rules.custody.is_owner();
     if !is_owner && source.policy() == Policy::Kafka {
@@ -67,21 +67,21 @@ pub(super) fn check_segments(
         // The owner may be running, and may have changed the files since they were listed.
         manifest.lost = manifest_file::lost_segments(fs, dir, evidence)?;
     }
-    manifest.lost = without_returned(source, manifest.lost)?;
+    manifest.lost = without_restored(source, manifest.lost)?;
     let worst = worst_loss(source, &manifest.lost)?;
-    // That has listed the segments again, and the owner may have replaced the whole log meanwhile. The reader then starts again.
+    // The segments were just listed again, and the owner may have replaced the whole log meanwhile. The reader then starts again.
     if !is_owner
         && let Some((lost, Damage::Missing)) = worst
         && !manifest_file::lost_segments(fs, dir, evidence)?.contains(lost)
     {
-        let changed = std::io::Error::from_raw_os_error(libc::ENOENT);
-        return Err(Error::from_io("list", dir, &changed).into());
+        let not_found = std::io::Error::from_raw_os_error(libc::ENOENT);
+        return Err(Error::from_io("list", dir, &not_found).into());
     }
     if let Some((lost, damage)) = worst {
         let text = format!("it has lost {lost}, which klog did not delete");
         if let Err(interrupt) = apply_verdict(source, damage, lost.offsets.start, &text) {
             if is_owner && evidence == Evidence::LeftoverIndexes {
-                // The next startup follows no clean shutdown, so it would not believe the indexes.
+                // The next startup follows no clean shutdown, so it would not trust the indexes.
                 manifest_file::list_missing(fs, dir, &manifest.lost)?;
             }
             return Err(interrupt);
@@ -116,37 +116,39 @@ fn worst_loss<'a>(
     if may_lose_oldest && let Some(first) = first_with_records.or(segments.last()) {
         harmless_below = harmless_below.max(first.base_offset());
     }
-    Ok(Some(
-        match unaccepted.find(|lost| lost.offsets.end > harmless_below) {
-            Some(lost) => (lost, Damage::Missing),
-            None => (first_loss, Damage::MissingOldest),
-        },
-    ))
+    match unaccepted.find(|lost| lost.offsets.end > harmless_below) {
+        Some(lost) => Ok(Some((lost, Damage::Missing))),
+        None => Ok(Some((first_loss, Damage::MissingOldest))),
+    }
 }
 
-/// Returns the losses without those whose segment somebody has put back. In a compacted log they stay, because compaction may have removed
-/// the tombstones of the returned records.
-fn without_returned(source: Source<'_>, losses: Vec<LostSegment>) -> Result<Vec<LostSegment>> {
+/// Returns the losses without those whose segment has been restored. In a compacted log they stay, because compaction may have removed the
+/// tombstones of the restored records.
+fn without_restored(source: Source<'_>, losses: Vec<LostSegment>) -> Result<Vec<LostSegment>> {
     if source.options.config.cleanup_policy.compact || losses.iter().all(|lost| lost.is_accepted) {
         return Ok(losses);
     }
     let segments = open_all(source.fs, source.dir)?;
-    let mut left = Vec::new();
+    let mut remaining = Vec::new();
     for lost in losses {
-        match segments
+        let found = segments
             .iter()
-            .find(|segment| segment.base_offset() == lost.offsets.start)
-        {
-            Some(segment)
-                if !lost.is_accepted && segment.estimate_next_offset()? >= lost.offsets.end => {}
-            _ => left.push(lost),
+            .find(|s| s.base_offset() == lost.offsets.start);
+        let is_restored = match found {
+            Some(segment) if !lost.is_accepted => {
+                segment.estimate_next_offset()? >= lost.offsets.end
+            }
+            _ => false,
+        };
+        if !is_restored {
+            remaining.push(lost);
         }
     }
-    Ok(left)
+    Ok(remaining)
 }
 
 /// Applies the verdict on records that are missing `from` an offset on, as `text` describes. Succeeds if loading may continue.
-fn apply_verdict(source: Source<'_>, damage: Damage, from: Offset, text: &str) -> Attempt<()> {
+fn apply_verdict(source: Source<'_>, damage: Damage, from: Offset, text: &str) -> LoadResult<()> {
     let text = format!("{}: {text}", source.dir.display());
     let error = |kind, advice| {
         let error = Error::new(kind, format!("{text}; {advice}"));
@@ -155,7 +157,7 @@ fn apply_verdict(source: Source<'_>, damage: Damage, from: Offset, text: &str) -
     let restart = match source.policy().verdict(damage) {
         Verdict::Warn => return Ok(()),
         _ if source.rules.is_spared => {
-            return Err(error(ErrorKind::Cancelled, super::SPARED).into());
+            return Err(error(ErrorKind::Cancelled, super::SPARED_ADVICE).into());
         }
         Verdict::Fail => return Err(error(ErrorKind::CorruptState, CURES).into()),
         // A reader has accepted the loss for itself, and changes no file.
@@ -187,11 +189,14 @@ pub(crate) fn missing_tail(
 
 impl Loader<'_> {
     /// Checks that the recovered log, whose batches end at `end`, reaches its checkpointed recovery point.
-    pub(super) fn check_end(&mut self, end: Offset) -> Attempt<()> {
+    pub(super) fn check_end(&mut self, end: Offset) -> LoadResult<()> {
         let source = self.source;
         let (fs, dir, options) = (&**self.fs, &**self.dir, self.options);
         // Corruption has ended the log early, and has had its own verdict.
-        if self.is_blocked || self.has_truncated_corruption || source.policy() == Policy::Kafka {
+        if self.stopped_at_corruption
+            || self.has_truncated_corruption
+            || source.policy() == Policy::Kafka
+        {
             return Ok(());
         }
         let Some(lost) = missing_tail(fs, dir, end, options.log_start, options.recovery_point)?
@@ -199,12 +204,12 @@ impl Loader<'_> {
             return Ok(());
         };
         // A broker lowers the recovery point only after a truncation, and records no gap. It removes the manifest when it loads a log.
-        let may_be_brokers = exists(fs, &dir.with_file_name(meta_properties::FILE))?
+        let may_be_from_broker = exists(fs, &dir.with_file_name(meta_properties::FILE))?
             && manifest_file::read(fs, dir)? == Manifest::default();
         // A running owner does not change the checkpoint entry of a log that it could not load.
-        let is_served = !self.rules.custody.is_owner()
+        let is_loaded_by_owner = !self.rules.custody.is_owner()
             && checkpointed_recovery_point(fs, dir)? != Some(options.recovery_point);
-        if may_be_brokers || is_served {
+        if may_be_from_broker || is_loaded_by_owner {
             return Ok(());
         }
         let text = format!(

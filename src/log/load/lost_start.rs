@@ -35,7 +35,7 @@ pub(super) fn remove_incomplete_snapshots(
     if incomplete.is_empty() {
         return Ok(());
     }
-    remove(fs, dir, incomplete)
+    remove_snapshots_at(fs, dir, incomplete)
 }
 
 /// Returns the offsets of the snapshots that lack a transaction which, according to the segments, was open at their offset.
@@ -101,10 +101,10 @@ pub(crate) fn incomplete_snapshots(
 
 /// Durably removes all snapshots in `dir`. This is for a backup of a log, which gets the snapshots of its source instead.
 pub(crate) fn remove_snapshots(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
-    remove(fs, dir, snapshot_offsets(fs, dir)?)
+    remove_snapshots_at(fs, dir, snapshot_offsets(fs, dir)?)
 }
 
-fn remove(
+fn remove_snapshots_at(
     fs: &dyn FileSystem,
     dir: &Path,
     offsets: impl IntoIterator<Item = Offset>,

@@ -23,12 +23,11 @@
 //! The files of such a log are *inherited*: they are used as the previous process left them. The log's directory is synced before the
 //! first change, and a clean shutdown syncs only the files that have changed since loading (`src/log/writer/close.rs`).
 //!
-//! Some repairs make loading start again from step 1. A *split* divides a segment whose offsets overflow its index (`split.rs`). A
-//! *salvage* rewrites corrupt segments without their corrupt batches, and accepts what is missing.
+//! Some repairs make loading start again from step 1. A *split* divides a segment whose offsets overflow its index (`split.rs`). A salvage
+//! drops corrupt batches, and accepts what is missing.
 //!
-//! The *owner* of a log is the process that writes it. Another process may load the log at the same time, read-only or as a dry run, and
-//! changes nothing on the disk. `Custody` says which of these applies; `Custody::Quarantine` is the owner. A *store* is klog's API for
-//! applications, whose logs differ from Kafka's in a few rules.
+//! Another process may load the log while its owner runs, read-only or as a dry run, and changes nothing on the disk. `Custody` says who is
+//! loading; `Custody::Quarantine` is the owner. A *store* is klog's API for applications, whose logs differ from Kafka's in a few rules.
 
 mod ahead;
 mod corruption;
@@ -73,9 +72,7 @@ use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::uuid::Uuid;
 use crate::format::{epoch_checkpoint, roll_marker};
 use crate::io::{Clock, FileSystem, OverlayFs};
-use crate::segment::{
-    Consumer, IndexFiles, Scanned, Segment, SegmentOptions, SegmentWriter, rename_files,
-};
+use crate::segment::{Consumer, IndexFiles, Scanned, Segment, SegmentWriter, rename_files};
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs};
 pub(super) use entries::list_segment_files;
@@ -177,13 +174,13 @@ impl Source<'_> {
 }
 
 /// The end of the error for a damaged log that the running command does not work on.
-const SPARED: &str = "this command does not recover the log, so it is unchanged; run `klog repair` to see the choices";
+const SPARED_ADVICE: &str = "this command does not recover the log, so it is unchanged; run `klog repair` to see the choices";
 
 /// Loads a log. If recovery finds a segment with offsets too far from its base offset, it splits that segment, and loading starts
 /// again (tests/spec/log.md 8.6).
 pub(super) fn load(source: Source<'_>) -> Result<Loaded> {
     let loaded = match &source.rules.custody {
-        Custody::DryRun(overlay) => load_beside_owner(source, overlay),
+        Custody::DryRun(overlay) => load_dry_run(source, overlay),
         _ => load_with_restarts(source),
     };
     if let Some(progress) = &source.options.progress {
@@ -194,7 +191,7 @@ pub(super) fn load(source: Source<'_>) -> Result<Loaded> {
 
 /// Loads the log for a dry run, whose changes go to the in-memory `overlay`. Discards them and starts again if the running owner removes
 /// or shortens a file. Fails with "not found" only if the whole log is gone.
-fn load_beside_owner(source: Source<'_>, overlay: &OverlayFs) -> Result<Loaded> {
+fn load_dry_run(source: Source<'_>, overlay: &OverlayFs) -> Result<Loaded> {
     const LOADS_MAX: usize = 20;
     let mut loads = 0;
     loop {
@@ -306,10 +303,10 @@ impl From<Error> for Interrupt {
 }
 
 /// The result of a step that may ask for a restart.
-type Attempt<T> = std::result::Result<T, Interrupt>;
+type LoadResult<T> = std::result::Result<T, Interrupt>;
 
 /// Runs the steps of loading once.
-fn load_once(source: Source<'_>) -> Attempt<Loaded> {
+fn load_once(source: Source<'_>) -> LoadResult<Loaded> {
     let Source { fs, dir, .. } = source;
     let mut notes = LoadNotes::default();
     let topic_id = read_topic_id(&**fs, dir, &mut notes)?;
@@ -333,7 +330,7 @@ fn load_once(source: Source<'_>) -> Attempt<Loaded> {
         // A killed owner may have been changing `klog.properties`, the log's stored configuration. This makes that change durable.
         super::properties::PropertiesFile::finish_change(&**fs, dir, &entries)?;
     }
-    let files = segment_files(&entries);
+    let mut files = segment_files(&entries);
     let evidence = losses::evidence_of_losses(source, has_manifest_file);
     let has_manifest = evidence.is_some() && source.rules.custody.is_owner();
     let loss = match evidence {
@@ -343,17 +340,14 @@ fn load_once(source: Source<'_>) -> Attempt<Loaded> {
     if let Some(text) = &loss {
         notes.note(FindingKind::Ignored, text);
     }
-    let mut changed = leftovers::settle(&**fs, dir, files.clone(), &mut notes)?;
-    let files = if changed {
-        list_segment_files(&**fs, dir)?
-    } else {
-        files
-    };
+    let mut dir_changed = leftovers::clean_up(&**fs, dir, files.clone(), &mut notes)?;
+    if dir_changed {
+        files = list_segment_files(&**fs, dir)?;
+    }
 
     let (mut epochs, epoch_state) = EpochFile::open(fs, dir)?;
-    // `new_name` is `None` unless the log has just been created.
     if options.new_name.is_none() && may_never_have_been_flushed(options) {
-        // The leader epoch file may be unsynced (*loose*), so it is written again even if its epochs do not change.
+        // The leader epoch file may be unsynced, so it is written again even if its epochs do not change.
         epochs.mark_loose();
     }
     let mut loader = Loader {
@@ -366,43 +360,43 @@ fn load_once(source: Source<'_>) -> Attempt<Loaded> {
         notes,
         segments: Vec::new(),
         snapshots: None,
-        outdated: BTreeSet::new(),
+        outdated_snapshots: BTreeSet::new(),
         retired: Vec::new(),
         had_segments: false,
         has_manifest,
         has_listed_segments: !manifest.segments.is_empty(),
-        is_blocked: false,
+        stopped_at_corruption: false,
         recovered_below: Offset::ZERO,
         files: LoadedFiles::Durable,
         resumed_at: None,
         synced_snapshot: None,
-        last_indexed: None,
+        last_indexed_base: None,
         unsynced_from: Offset::MAX,
         rules: source.rules,
         has_lost_start,
         has_truncated_corruption: false,
     };
-    changed |= loader.open_segments(files)?;
+    dir_changed |= loader.open_segments(files)?;
     // A store writes the first leader epoch of a new log in advance. Loading drops an epoch without records, which would rewrite the file.
     // If the log has never had a record, `forget_first` drops the epoch only from the cache, which saves that write.
-    let is_unused = |only: &Segment| only.base_offset() == Offset::ZERO && only.size_bytes() == 0;
     if !options.config.rules.follows_kafka
-        && matches!(&loader.segments[..], [only] if is_unused(only))
+        && let [only] = &loader.segments[..]
+        && only.base_offset() == Offset::ZERO
+        && only.size_bytes() == 0
     {
         loader.epochs.forget_first();
     }
-    // A roll marker says that segments were rolled before they were synced, and names the first of them.
     let has_marker = entries.iter().any(|entry| entry.name == roll_marker::FILE);
     if has_marker && options.shutdown == Shutdown::Unclean {
         loader.unsynced_from = marker_file::unsynced_from(&**fs, dir)?.unwrap_or(Offset::MAX);
         // The directory entries of these segments may be unsynced too. They must be durable before the recovery point passes them.
         fs.sync_dir(dir)?;
     }
-    let (writer, segments) = loader.recover_log(&mut changed)?;
+    let (writer, segments) = loader.recover_log(&mut dir_changed)?;
     if has_marker {
         marker_file::remove(&**fs, dir)?;
     }
-    let mut loaded = loader.finish(segments, writer, topic_id, &epoch_state, changed)?;
+    let mut loaded = loader.finish(segments, writer, topic_id, &epoch_state, dir_changed)?;
     loaded.loss = loss;
     loaded.has_key_files = entries
         .iter()
@@ -433,7 +427,7 @@ struct Loader<'a> {
     snapshots: Option<BTreeSet<Offset>>,
     /// The producer snapshots that recovery has yet to remove. They are beyond the start of its scan, so they may describe records that
     /// it truncates.
-    outdated: BTreeSet<Offset>,
+    outdated_snapshots: BTreeSet<Offset>,
     /// See [`Loaded::retired`].
     retired: Vec<Offset>,
     /// Whether the log has kept any segment from the disk. False if it had none, or if all ended below the log start offset.
@@ -444,7 +438,7 @@ struct Loader<'a> {
     has_listed_segments: bool,
     /// Whether a read-only log ends early, at corruption. Its segments are then kept even if they end below the log start offset, because
     /// a later refresh reports or skips the corruption.
-    is_blocked: bool,
+    stopped_at_corruption: bool,
     /// See [`Loaded::recovered_below`].
     recovered_below: Offset,
     files: LoadedFiles,
@@ -453,7 +447,7 @@ struct Loader<'a> {
     /// The offset of the producer snapshot that recovery has synced last.
     synced_snapshot: Option<Offset>,
     /// The base offset of the last segment that had an offset index file before loading. The module comment says what that proves.
-    last_indexed: Option<Offset>,
+    last_indexed_base: Option<Offset>,
     /// The base offset of the first segment that may have been rolled without a sync, or `MAX`. From there on, an offset gap before the
     /// next segment means that power loss has removed records.
     unsynced_from: Offset,
@@ -463,16 +457,8 @@ struct Loader<'a> {
 }
 
 impl Loader<'_> {
-    fn segment_options(&self) -> SegmentOptions {
-        segment_options(&self.options.config)
-    }
-
-    fn list(&self) -> SegmentList {
-        SegmentList::new(self.segments.iter().cloned())
-    }
-
     /// Opens every segment and repairs its indexes (tests/spec/log.md 8.4). Returns whether the directory has changed.
-    fn open_segments(&mut self, mut files: Vec<SegmentFile>) -> Attempt<bool> {
+    fn open_segments(&mut self, mut files: Vec<SegmentFile>) -> LoadResult<bool> {
         files
             .retain(|file| file.state == FileState::Live && file.kind != SegmentFileKind::Snapshot);
         let logs: Vec<Offset> = files
@@ -483,19 +469,19 @@ impl Loader<'_> {
         let indexes = files
             .iter()
             .filter(|f| f.kind == SegmentFileKind::OffsetIndex);
-        self.last_indexed = indexes.map(|f| f.offset).max();
-        let open = |&base| Segment::open(self.fs, self.dir, base, self.segment_options(), self.now);
+        self.last_indexed_base = indexes.map(|f| f.offset).max();
+        let options = segment_options(&self.options.config);
+        let open = |&base| Segment::open(self.fs, self.dir, base, options, self.now);
         let mut segments = logs.iter().map(open).collect::<Result<Vec<_>>>()?;
         // The empty segments that start within the offsets of an earlier one.
         let shadowed = check_layout(&segments)?;
-        let mut changed = !shadowed.is_empty();
+        let mut dir_changed = !shadowed.is_empty();
         for segment in segments.extract_if(.., |segment| shadowed.contains(&segment.base_offset()))
         {
             let base = segment.base_offset();
-            self.notes.note(
-                FindingKind::Repaired,
-                format!("dropped the empty segment {base}: an earlier segment holds its offsets"),
-            );
+            let text =
+                format!("dropped the empty segment {base}: an earlier segment holds its offsets");
+            self.notes.note(FindingKind::Repaired, text);
             self.retire(&segment)?;
             self.fs.sync_dir(self.dir)?;
         }
@@ -503,12 +489,10 @@ impl Loader<'_> {
             .iter()
             .filter(|f| logs.binary_search(&f.offset).is_err())
         {
-            self.notes.note(
-                FindingKind::Repaired,
-                format!("removed {}: it has no .log file", orphan.name()),
-            );
+            let text = format!("removed {}: it has no .log file", orphan.name());
+            self.notes.note(FindingKind::Repaired, text);
             self.fs.remove_file(&self.dir.join(orphan.name()))?;
-            changed = true;
+            dir_changed = true;
         }
         if self.has_lost_start {
             lost_start::remove_incomplete_snapshots(&**self.fs, self.dir, &segments)?;
@@ -526,7 +510,7 @@ impl Loader<'_> {
             }
             self.segments.push(segment);
         }
-        Ok(changed)
+        Ok(dir_changed)
     }
 
     /// Checks the indexes of a segment that is known to be flushed, and repairs them. `limit` is the next base offset, or `MAX` for the
@@ -534,7 +518,7 @@ impl Loader<'_> {
     ///
     /// - A rebuild derives the indexes from the batches, and never truncates. It is the usual repair for wrong indexes.
     /// - Recovery, as in Kafka, may truncate the segment. It is used in the other cases, such as a missing offset index.
-    fn repair_indexes(&mut self, segment: Arc<Segment>, limit: Offset) -> Attempt<Arc<Segment>> {
+    fn repair_indexes(&mut self, segment: Arc<Segment>, limit: Offset) -> LoadResult<Arc<Segment>> {
         let why = match segment.check_index_files() {
             Ok(IndexFiles::Sane) => return Ok(segment),
             // A rebuild is enough for a segment before the last, and for a last segment without corruption. `Consumer::Lookup` checks
@@ -583,10 +567,8 @@ impl Loader<'_> {
 
     fn rebuild_indexes(&mut self, segment: Arc<Segment>) -> Result<Arc<Segment>> {
         let base = segment.base_offset();
-        self.notes.note(
-            FindingKind::Repaired,
-            format!("rebuilt the indexes of segment {base}"),
-        );
+        let text = format!("rebuilt the indexes of segment {base}");
+        self.notes.note(FindingKind::Repaired, text);
         self.notes.indexes_rebuilt += 1;
         self.announce_scan(std::slice::from_ref(&segment));
         segment.rebuild_indexes()?;
@@ -607,10 +589,10 @@ impl Loader<'_> {
     }
 
     /// Recovers the unflushed segments after a crash, or an invalid end of the log after a clean shutdown (tests/spec/log.md 8.7, 8.11).
-    /// Returns the writer of the active segment, and all segments. Sets `changed` if a segment was removed or created.
-    fn recover_log(&mut self, changed: &mut bool) -> Attempt<(SegmentWriter, SegmentList)> {
+    /// Returns the writer of the active segment, and all segments. Sets `dir_changed` if a segment was removed or created.
+    fn recover_log(&mut self, dir_changed: &mut bool) -> LoadResult<(SegmentWriter, SegmentList)> {
         let mut writer = match self.options.shutdown {
-            Shutdown::Unclean => self.recover_unflushed(changed)?,
+            Shutdown::Unclean => self.recover_unflushed(dir_changed)?,
             Shutdown::Clean => self.recover_bad_tail()?,
         };
         let end = match self.segments.last() {
@@ -619,20 +601,18 @@ impl Loader<'_> {
         };
         self.check_end(end)?;
         // If the log ends below its log start offset, all its records count as deleted, and it restarts empty at that offset. A read-only
-        // log that has stopped at corruption (`is_blocked`) is exempt, because its real end may be higher.
-        if !self.is_blocked && end < self.options.log_start {
-            self.notes.note(
-                FindingKind::Recovered,
-                format!(
-                    "all segments end below the log start offset {}: the log begins anew there",
-                    self.options.log_start
-                ),
+        // log that has stopped at corruption is exempt, because its real end may be higher.
+        if !self.stopped_at_corruption && end < self.options.log_start {
+            let text = format!(
+                "all segments end below the log start offset {}: the log begins anew there",
+                self.options.log_start
             );
+            self.notes.note(FindingKind::Recovered, text);
             for segment in std::mem::take(&mut self.segments) {
                 self.retire(&segment)?;
             }
             self.fs.sync_dir(self.dir)?;
-            *changed = true;
+            *dir_changed = true;
             writer = None;
             let _ = self.epochs.cache_mut().clear();
             ProducerLog::open(self.fs, self.dir, self.options.producer_expiration_ms, None)?
@@ -644,7 +624,7 @@ impl Loader<'_> {
             (Some(writer), _) => writer.unload_indexes()?,
             (None, Some(last)) => Arc::clone(last).into_writer()?,
             (None, None) => {
-                *changed = true;
+                *dir_changed = true;
                 self.create_segment(self.options.log_start)?
             }
         };
@@ -657,7 +637,7 @@ impl Loader<'_> {
         self.segments
             .retain(|s| s.base_offset() != writer.segment().base_offset());
         self.segments.push(Arc::clone(writer.segment()));
-        Ok((writer, self.list()))
+        Ok((writer, SegmentList::new(self.segments.iter().cloned())))
     }
 
     fn create_segment(&self, base: Offset) -> Result<SegmentWriter> {
@@ -668,7 +648,7 @@ impl Loader<'_> {
         } else {
             None
         };
-        let options = self.segment_options();
+        let options = segment_options(&self.options.config);
         let mut writer = Segment::create(self.fs, self.dir, base, options, bytes, self.now)?;
         // Creates the index files now. Kafka creates them at the first read.
         writer.finish_indexes()?;
@@ -679,13 +659,8 @@ impl Loader<'_> {
     fn retire(&mut self, segment: &Arc<Segment>) -> Result<()> {
         let base = segment.base_offset();
         self.unlist(base)?;
-        rename_files(
-            &**self.fs,
-            self.dir,
-            base,
-            FileState::Live,
-            FileState::Deleted,
-        )?;
+        let (fs, dir) = (&**self.fs, self.dir);
+        rename_files(fs, dir, base, FileState::Live, FileState::Deleted)?;
         self.retired.push(base);
         let mut producers = self.producers()?;
         producers.retire(base)?;
@@ -698,14 +673,9 @@ impl Loader<'_> {
         if !self.has_manifest {
             return Ok(());
         }
-        // `false`: the manifest is not known to be synced, so it is written even if it does not list the segment.
-        manifest_file::unlist(
-            &**self.fs,
-            self.dir,
-            &|listed| listed == base,
-            Offset::MAX,
-            false,
-        )
+        // The manifest is not known to be synced, so it is written even if it does not list the segment.
+        let is_deleted = |listed| listed == base;
+        manifest_file::unlist(&**self.fs, self.dir, &is_deleted, Offset::MAX, false)
     }
 
     /// Returns an empty producer state. The directory is listed only if its snapshots are not known yet.
@@ -715,7 +685,7 @@ impl Loader<'_> {
         ProducerLog::open(self.fs, self.dir, expiration_ms, known)
     }
 
-    /// Determines the log's offsets, and loads its leader epochs and producer state. `changed` says whether loading has changed the
+    /// Determines the log's offsets, and loads its leader epochs and producer state. `dir_changed` says whether loading has changed the
     /// directory, which then needs a sync.
     fn finish(
         mut self,
@@ -723,10 +693,9 @@ impl Loader<'_> {
         writer: SegmentWriter,
         topic_id: Option<Uuid>,
         epoch_state: &EpochFileState,
-        changed: bool,
+        dir_changed: bool,
     ) -> Result<Loaded> {
         let end = writer.segment().read_next_offset()?;
-        // `klog.verify.on.open`.
         if self.rules.verifies {
             self.verify_all(end)?;
         }
@@ -736,25 +705,21 @@ impl Loader<'_> {
         // The whole log is durable after a clean shutdown, and after recovery. But after recovery, only the owner of a store advances the
         // recovery point (`trusts_recovered`). Other logs leave that to the next flush, as in Kafka. They keep the checkpointed value,
         // within the log's offsets, and so does a log whose only segment has just been created.
-        let recovery_point = match self.options.shutdown {
-            Shutdown::Clean if self.had_segments => end,
-            Shutdown::Unclean
-                if self.had_segments
-                    && self.rules.trusts_recovered
-                    && self.rules.custody.is_owner() =>
-            {
-                end
-            }
-            _ => self.options.recovery_point.min(end),
-        }
-        .max(log_start);
+        let is_known_durable = match self.options.shutdown {
+            Shutdown::Clean => true,
+            Shutdown::Unclean => self.rules.trusts_recovered && self.rules.custody.is_owner(),
+        };
+        let recovery_point = if self.had_segments && is_known_durable {
+            end
+        } else {
+            self.options.recovery_point.min(end)
+        };
+        let recovery_point = recovery_point.max(log_start);
 
         if let EpochFileState::Malformed(problem) = epoch_state {
             let rebuilt = epochs_of(&segments)?;
-            self.notes.note(
-                FindingKind::Repaired,
-                format!("rebuilt {} from the log: {problem}", epoch_checkpoint::FILE),
-            );
+            let text = format!("rebuilt {} from the log: {problem}", epoch_checkpoint::FILE);
+            self.notes.note(FindingKind::Repaired, text);
             *self.epochs.cache_mut() = rebuilt;
         }
         let epochs = self.epochs.cache_mut();
@@ -765,14 +730,17 @@ impl Loader<'_> {
 
         let mut producers =
             ProducerLog::open(self.fs, self.dir, self.options.producer_expiration_ms, None)?;
-        // `remove_known_strays` removes the producer snapshots that are not `needed`, except the newest if it is beyond all of those.
-        // The snapshots at base offsets are needed. So is the one inside the last segment from which recovery has started
-        // (`resumed_at`): after a crash before the next checkpoint, recovery starts there again.
+        // The producer snapshots that are not `needed` are removed, except the newest if it is beyond all of those. The snapshots at base
+        // offsets are needed. So is the one inside the last segment from which recovery has started (`resumed_at`): after a crash before
+        // the next checkpoint, recovery starts there again.
         let bases = segments.iter().map(|s| s.base_offset());
         let mut needed: Vec<Offset> = bases.collect();
-        let is_in_last = |at: &Offset| needed.last() < Some(at) && *at < end;
-        let resumed_at = self.resumed_at.filter(is_in_last);
-        needed.extend(resumed_at);
+        if let Some(at) = self.resumed_at
+            && needed.last() < Some(&at)
+            && at < end
+        {
+            needed.push(at);
+        }
         producers.remove_known_strays(&needed)?;
         let config = &self.options.config;
         let range = RebuildRange::new(config, segments.as_slice(), log_start..end, self.now);
@@ -803,18 +771,15 @@ impl Loader<'_> {
             }
         }
         if self.options.new_name.is_none() {
-            // `rest` closes a file's descriptor until its next use. Startup may load thousands of existing logs, and few are used soon.
-            // The pool of descriptors searches from its newest file, so the reverse order is the fastest.
+            // Close the files until their next use. Startup may load thousands of existing logs, and few are used soon. The pool of
+            // descriptors searches from its newest file, so the reverse order is the fastest.
             for segment in segments.iter().rev() {
                 segment.file().rest();
             }
         }
-        // Sync the directory if loading has created, renamed or removed files (`changed`), or has recovered a segment. A recovery that
-        // leaves the files inherited does not count, because such a log syncs its directory before its first change. A log that has just
-        // been created never syncs it here, but at its first flush.
-        let is_changed =
-            changed || (self.notes.segments_recovered > 0 && self.files == LoadedFiles::Durable);
-        if is_changed && self.options.new_name.is_none() {
+        // A log with inherited files syncs its directory before its first change. A new log syncs it at its first flush.
+        let has_recovered = self.notes.segments_recovered > 0 && self.files == LoadedFiles::Durable;
+        if (dir_changed || has_recovered) && self.options.new_name.is_none() {
             self.fs.sync_dir(self.dir)?;
         }
         Ok(Loaded {

@@ -1,23 +1,19 @@
 //! Recovers the segments of a log that is being loaded: validates their batches, rebuilds their indexes and producer state, and
 //! truncates the log at the first invalid batch if the corruption policy allows it.
 //!
-//! Segments are recovered in offset order. The segments after a truncation are durably removed before the invalid bytes are.
-//! Progress is reported only for records that are durable.
+//! Segments are recovered in offset order. The segments after a truncation are durably removed before the invalid bytes are. Progress is
+//! reported only for records that are durable. The parent module says when recovery skips its syncs.
 //!
 //! *Helper threads* may scan later segments in advance (`ahead.rs`). The scan of the active segment may skip its *synced part*, which
 //! ends at a producer snapshot at or below the recovery point (`synced.rs`).
-//!
-//! Recovery normally syncs each segment that it scans, and the indexes of all but the active one. It skips the syncs if the log ends
-//! exactly where an earlier sync is known to have reached. The log's files are then *inherited*: used as the previous process has left
-//! them.
 
 use std::sync::Arc;
 
 use super::ahead::{ReadAhead, SegmentScan};
-use super::corruption::Truncation;
-use super::sink::Sink;
-use super::synced::Synced;
-use super::{Attempt, Interrupt, LoadedFiles, Loader, Restart, finish_recovered};
+use super::corruption::AllowedTruncation;
+use super::sink::ReplaySink;
+use super::synced::SyncedPart;
+use super::{Interrupt, LoadResult, LoadedFiles, Loader, Restart, finish_recovered};
 use crate::error::{ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader};
 use crate::format::names::SegmentFileKind;
@@ -26,7 +22,7 @@ use crate::format::txn_index::AbortedTxn;
 use crate::io::exists;
 use crate::log::corruption_rules::ActiveScan;
 use crate::log::producer_log::{Durability, ProducerLog, RebuildRange};
-use crate::log::{FindingKind, Shutdown};
+use crate::log::{FindingKind, SegmentList, Shutdown};
 use crate::segment::{Consumer, Prefix, RecoverySink, Segment, SegmentWriter};
 use crate::types::Offset;
 
@@ -75,13 +71,12 @@ impl Loader<'_> {
         limit: Offset,
         why: &str,
         ahead: Option<SegmentScan>,
-    ) -> Attempt<Recovered> {
+    ) -> LoadResult<Recovered> {
         let base = segment.base_offset();
         debug_assert!(
             base <= limit,
             "the next segment does not start before this one"
         );
-        // The recovery point if a batch is known to end there, otherwise `Offset::NONE`. It lets the scan detect a corrupt base offset.
         let proven_end = self.proven_end(&segment, limit)?;
         let mut producers = self.producers()?;
         // The synced part is not skipped if a helper thread has scanned the whole segment anyway. Nor is it skipped after a clean shutdown,
@@ -92,8 +87,6 @@ impl Loader<'_> {
         };
         // The end of loading keeps the snapshot at `resumed_at`, so that another recovery can skip the same part.
         self.resumed_at = synced.as_ref().map(|synced| synced.end);
-        // The offset below which the records are known to be on disk, if any. If the batches end exactly there, the scan does not sync the
-        // file, and sets `verified.is_synced`.
         let synced_below = self.synced_below(&segment, limit);
         let ScanStart {
             known_below,
@@ -101,17 +94,17 @@ impl Loader<'_> {
             prefix,
             mut aborted,
         } = self.scan_start(&segment, synced, &producers);
-        // The snapshots above `known_below` are *outdated*: they may describe records that recovery truncates. The rebuild below must not
-        // use them. Their files are deleted only after the scan, once the corruption policy has allowed any truncation.
-        self.outdated.extend(producers.set_aside_above(known_below));
+        // The snapshots above `known_below` may describe records that recovery truncates. The rebuild below must not use them. Their files
+        // are deleted only after the scan, once the corruption policy has allowed any truncation.
+        self.outdated_snapshots
+            .extend(producers.set_aside_above(known_below));
         let offsets = log_start..known_below;
         let range = RebuildRange::new(&self.options.config, &self.segments, offsets, self.now);
         let flushed_roll = self.is_roll_flushed(&segment).then_some(base);
         producers.assume_durable(self.synced_snapshot.or(flushed_roll));
         producers.rebuild(&self.segments, range, Shutdown::Unclean, &mut self.notes)?;
         let progress = self.options.progress.as_deref();
-        // The sink replays each scanned batch into the producer state and the leader epochs, and returns the transaction that it aborts.
-        let mut sink = Sink {
+        let mut sink = ReplaySink {
             producers: &mut producers,
             epochs: self.epochs.cache_mut(),
             notes: &mut self.notes,
@@ -128,7 +121,6 @@ impl Loader<'_> {
             Some(ahead) => ahead.verify(&segment, on_batch),
             None => segment.verify_after(prefix, limit, proven_end, synced_below, on_batch),
         };
-        // If an offset is too far from `base` for the indexes, ask the caller to split the segment (`split.rs`) and load the log again.
         let verified = match verified {
             Err(e) if e.kind() == ErrorKind::SegmentOverflow => {
                 return Err(Interrupt::Restart(Restart::Split(base), e));
@@ -141,22 +133,20 @@ impl Loader<'_> {
             None => None,
         };
         // Delete the outdated snapshots. If the log continues after this segment, delete only those up to `limit`. The later segments keep
-        // theirs for now: loading may still fail, or may need them to *salvage* a segment (rewrite it without its corrupt batches).
+        // theirs for now: loading may still fail, or may need them to salvage a segment.
         let last_base = self.segments.last().map(|last| last.base_offset());
         let continues = truncation.is_none() && last_base > Some(base);
         let delete_upto = if continues { limit } else { Offset::MAX };
-        while let Some(&offset) = self.outdated.first()
+        while let Some(&offset) = self.outdated_snapshots.first()
             && offset <= delete_upto
         {
             producers.remove(offset)?;
-            self.outdated.pop_first();
+            self.outdated_snapshots.pop_first();
         }
-        // The files are inherited if the records are on disk already (`is_synced`), and recovery has nothing else to make durable:
-        // - No producer state, which would need a synced snapshot or transaction index.
+        // The files are inherited if the records are on disk already, and recovery has nothing else to make durable. Producer state would
+        // need a synced snapshot or transaction index, and an earlier recovered segment a directory sync.
         let has_no_state = producers.producers().is_empty() && aborted.is_empty();
-        // - No truncation, except of unused space (zeros after the last batch).
-        let keeps_all_data = truncation.as_ref().is_none_or(|t| t.is_unused);
-        // - No earlier recovered segment, whose new files would need a directory sync.
+        let keeps_all_data = truncation.as_ref().is_none_or(|t| t.is_unused_space);
         let is_first_recovered = self.notes.segments_recovered == 0;
         if verified.is_synced && has_no_state && keeps_all_data && is_first_recovered {
             debug_assert!(
@@ -206,7 +196,7 @@ impl Loader<'_> {
     fn scan_start(
         &self,
         segment: &Segment,
-        synced: Option<Synced>,
+        synced: Option<SyncedPart>,
         producers: &ProducerLog,
     ) -> ScanStart {
         let log_start = self.options.log_start;
@@ -242,35 +232,32 @@ impl Loader<'_> {
         &mut self,
         base: Offset,
         why: &str,
-        truncation: Option<Truncation>,
+        truncation: Option<AllowedTruncation>,
         truncated_bytes: u64,
     ) {
         self.notes.segments_recovered += 1;
-        // Unused space (zeros after the last batch) held no data, so it does not count as truncated.
-        let is_unused = truncation.as_ref().is_some_and(|t| t.is_unused);
-        if !is_unused {
+        let is_unused_space = truncation.as_ref().is_some_and(|t| t.is_unused_space);
+        if !is_unused_space {
             self.notes.bytes_truncated += truncated_bytes;
         }
         let text = match truncation {
-            Some(Truncation {
-                is_flushed: true,
-                text,
-                ..
-            }) => format!("segment {base} (flushed data is corrupt): {text}"),
-            Some(Truncation { text, .. }) => format!("segment {base} ({why}): {text}"),
+            Some(t) if t.is_flushed => {
+                format!("segment {base} (flushed data is corrupt): {}", t.text)
+            }
+            Some(t) => format!("segment {base} ({why}): {}", t.text),
             None => format!("segment {base} ({why})"),
         };
         self.notes.note(FindingKind::Recovered, text);
     }
 
     /// After an unclean shutdown, recovers the segment that holds the recovery point and all later ones. Returns the writer of the
-    /// last segment, if that segment was recovered. Sets `changed` if a segment was removed.
+    /// last segment, if that segment was recovered. Sets `dir_changed` if a segment was removed.
     pub(super) fn recover_unflushed(
         &mut self,
-        changed: &mut bool,
-    ) -> Attempt<Option<SegmentWriter>> {
+        dir_changed: &mut bool,
+    ) -> LoadResult<Option<SegmentWriter>> {
         let unflushed: Vec<Arc<Segment>> = {
-            let list = self.list();
+            let list = SegmentList::new(self.segments.iter().cloned());
             let from_floor = list.from_floor(self.options.recovery_point);
             // It is empty if the recovery point is below the first segment.
             if from_floor.is_empty() {
@@ -284,7 +271,7 @@ impl Loader<'_> {
             let options = self.options;
             let progress = options.progress.as_deref();
             let ahead = ReadAhead::new(scope, &options.spare_threads, progress);
-            self.recover_in_order(unflushed, ahead, changed)
+            self.recover_in_order(unflushed, ahead, dir_changed)
         })
     }
 
@@ -293,8 +280,8 @@ impl Loader<'_> {
         &mut self,
         unflushed: Vec<Arc<Segment>>,
         mut ahead: ReadAhead<'_, '_>,
-        changed: &mut bool,
-    ) -> Attempt<Option<SegmentWriter>> {
+        dir_changed: &mut bool,
+    ) -> LoadResult<Option<SegmentWriter>> {
         let mut active = None;
         let mut queue = unflushed.into_iter();
         while let Some(segment) = queue.next() {
@@ -319,12 +306,11 @@ impl Loader<'_> {
                 // Records are lost here, so the later segments are removed, or the log would have a gap. They are removed before the
                 // invalid bytes are truncated. In the other order, a crash between the two steps would leave a gap that looks valid.
                 for later in queue.by_ref() {
-                    // Renames the segment's files to `.deleted`.
                     self.retire_after_truncation(&later)?;
                     if let Some(progress) = &self.options.progress {
                         progress.segment_done();
                     }
-                    *changed = true;
+                    *dir_changed = true;
                 }
                 self.segments.retain(|s| s.base_offset() <= base);
                 self.fs.sync_dir(self.dir)?;
@@ -358,10 +344,10 @@ impl Loader<'_> {
         }
         let end = segment.read_next_offset()?;
         if end < limit {
-            self.notes.note(
-                FindingKind::Recovered,
-                format!("segment {base}: offsets {end}..{limit} were lost before they were synced; the log ends at {end}"),
+            let text = format!(
+                "segment {base}: offsets {end}..{limit} were lost before they were synced; the log ends at {end}"
             );
+            self.notes.note(FindingKind::Recovered, text);
         }
         Ok(end < limit)
     }
@@ -383,7 +369,7 @@ impl Loader<'_> {
     }
 
     /// After a clean shutdown, recovers the last segment if a check finds it invalid. Returns its writer if it was recovered.
-    pub(super) fn recover_bad_tail(&mut self) -> Attempt<Option<SegmentWriter>> {
+    pub(super) fn recover_bad_tail(&mut self) -> LoadResult<Option<SegmentWriter>> {
         let Some(last) = self.segments.last().cloned() else {
             return Ok(None);
         };

@@ -12,7 +12,7 @@ use crate::state::epochs::EpochCache;
 use crate::types::Offset;
 
 /// The state of the log that recovery updates with each valid batch.
-pub(super) struct Sink<'a> {
+pub(super) struct ReplaySink<'a> {
     pub(super) producers: &'a mut ProducerLog,
     pub(super) epochs: &'a mut EpochCache,
     pub(super) notes: &'a mut LoadNotes,
@@ -21,7 +21,7 @@ pub(super) struct Sink<'a> {
     pub(super) progress: Option<&'a dyn RecoveryProgress>,
 }
 
-impl RecoverySink for Sink<'_> {
+impl RecoverySink for ReplaySink<'_> {
     fn batch(
         &mut self,
         header: &BatchHeader,

@@ -11,7 +11,7 @@
 //! The bytes are copied unchecked, so a part may hold a corrupt batch of the old segment. The parts have no indexes yet. After the split,
 //! loading starts again and recovers them.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
@@ -41,12 +41,10 @@ pub(super) fn split(
     let parts = parts_of(Arc::clone(segment.file()), segment.size_bytes())?;
     // Without a part at a new base offset, the split would only reproduce the old segment.
     if parts.iter().all(|part| part.base == base) {
-        return Err(Error::new(
-            ErrorKind::SegmentOverflow,
-            format!("segment {base} cannot be split: it holds one batch, or none"),
-        ));
+        let text = format!("segment {base} cannot be split: it holds one batch, or none");
+        return Err(Error::new(ErrorKind::SegmentOverflow, text));
     }
-    let path = |base, state| -> PathBuf {
+    let path = |base, state| {
         let file = SegmentFile::live(base, SegmentFileKind::Log);
         dir.join(file.in_state(state).name())
     };

@@ -2,14 +2,13 @@
 //! the newest producer snapshot at or below the recovery point. The snapshot supplies its producer state, and the index files its index
 //! entries. After a clean shutdown, loading skips the flushed records anyway.
 //!
-//! The *owner* of a log is the process that writes it. `Custody` says who is loading the log, and `Custody::Quarantine` means the owner.
 //! The synced part is skipped in two cases:
 //! - Another process opens the log read-only, or for a dry run, while the owner is running.
 //! - The log is recovered after a crash, the snapshot shows no transactions, and the setting `ActiveScan` allows it.
 //!
 //! The owner keeps the snapshot and the index files recent: once another 4 MiB of the active segment are durable, the next checkpoint of
-//! the recovery points writes them and flushes the log (`src/log/writer/summary.rs`). A store (klog's API for applications) requests such
-//! a checkpoint after every 12 MiB.
+//! the recovery points writes them and flushes the log (`src/log/writer/summary.rs`). A store requests such a checkpoint after every 12
+//! MiB.
 
 use super::Loader;
 use crate::error::Result;
@@ -21,12 +20,12 @@ use crate::segment::{Prefix, Segment, is_unusable_index};
 use crate::types::Offset;
 
 /// While the owner is running, another process scans a segment in full if it is smaller than this.
-const SEGMENT_BYTES_MIN: u64 = 1 << 20;
+const READ_ONLY_BYTES_MIN: u64 = 1 << 20;
 /// Recovery after a crash scans a segment in full if it is smaller than this.
 const RECOVERED_BYTES_MIN: u64 = 4 << 20;
 
 /// What the owner has stored about the synced part of a segment, so that loading need not scan it.
-pub(super) struct Synced {
+pub(super) struct SyncedPart {
     /// The offset of the producer snapshot at which the synced part ends.
     pub(super) end: Offset,
     /// The bytes that the scan skips, with their index entries.
@@ -43,7 +42,7 @@ impl Loader<'_> {
         segment: &Segment,
         limit: Offset,
         producers: &ProducerLog,
-    ) -> Result<Option<Synced>> {
+    ) -> Result<Option<SyncedPart>> {
         let snapshot = producers.snapshot_until(self.options.recovery_point);
         // The snapshot must be inside this segment. One at the base offset would skip nothing.
         let Some(end) = snapshot.filter(|end| *end > segment.base_offset() && *end < limit) else {
@@ -58,11 +57,11 @@ impl Loader<'_> {
             ActiveScan::AfterCrash | ActiveScan::Always => false,
         };
         // The offset below which the index files can be trusted.
-        let indexed = match self.rules.custody {
+        let trusted_below = match self.rules.custody {
             // The owner is running, because the `.lock` file of the log directory is locked. It writes the index files together with the
             // snapshot, so they are trusted up to `end`.
             Custody::ReadOnly | Custody::DryRun(_)
-                if segment.size_bytes() >= SEGMENT_BYTES_MIN
+                if segment.size_bytes() >= READ_ONLY_BYTES_MIN
                     && self.fs.is_locked(&self.dir.with_file_name(".lock"))? =>
             {
                 Ok(end)
@@ -77,13 +76,13 @@ impl Loader<'_> {
             }
             _ => return Ok(None),
         };
-        // The scan starts at the last offset index entry below `indexed`. There is no prefix if that entry is missing, or if the indexes
-        // contradict the segment.
-        let prefix = indexed.and_then(|indexed| segment.indexed_prefix(indexed));
+        // The scan starts at the last offset index entry below `trusted_below`. There is no prefix if that entry is missing, or if the
+        // indexes contradict the segment.
+        let prefix = trusted_below.and_then(|trusted_below| segment.indexed_prefix(trusted_below));
         let synced = prefix.and_then(|prefix| {
             let mut aborted = segment.aborted_txns()?.to_vec();
             aborted.retain(|txn| txn.last_offset < end);
-            Ok(prefix.map(|prefix| Synced {
+            Ok(prefix.map(|prefix| SyncedPart {
                 end,
                 prefix,
                 aborted,
@@ -108,8 +107,7 @@ impl Loader<'_> {
         let point = self.options.recovery_point;
         let base = segment.base_offset();
         let is_last = limit == Offset::MAX;
-        // The recovery point is in this segment, so no earlier one needs recovery. And no segment was rolled without a sync: otherwise
-        // `unsynced_from` would be its base offset.
+        // The recovery point is in this segment, so no earlier one needs recovery. And no segment was rolled without a sync.
         let is_only_unflushed = point >= base && self.unsynced_from == Offset::MAX;
         let is_owner = matches!(self.rules.custody, Custody::Quarantine);
         // The recovery point can be checkpointed without a flush in two ways, and both must be ruled out.
@@ -118,9 +116,9 @@ impl Loader<'_> {
         // the segment then has no records below it that could be unsynced.
         let is_flushed = point > self.options.log_start || point == base;
         // Second, a truncation lowers it. A truncation removes the offset index before it shortens the segment, so this segment must have
-        // had its index at startup. `last_indexed` is the last segment that had one.
-        let is_proof = is_flushed && self.last_indexed == Some(base);
-        // A log with a `new_name` has just been created, so an unclean shutdown of its log directory has not affected it.
+        // had its index at startup.
+        let is_proof = is_flushed && self.last_indexed_base == Some(base);
+        // An unclean shutdown of the log directory has not affected a log that has just been created.
         let is_after_crash =
             self.options.shutdown == Shutdown::Unclean && self.options.new_name.is_none();
         (is_last && is_after_crash && is_owner && is_only_unflushed && is_proof).then_some(point)

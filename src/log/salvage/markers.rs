@@ -82,7 +82,7 @@ pub(in crate::log) fn proven_markers(
     txns: Vec<OpenTxn>,
     lost: &Range<Offset>,
 ) -> Result<Vec<Vec<u8>>> {
-    let outcomes = outcome::of_each(fs, dir, std::slice::from_ref(segment), txns, lost)?;
+    let outcomes = outcome::of_txns(fs, dir, std::slice::from_ref(segment), txns, lost)?;
     let marker = |(txn, outcome)| match outcome {
         Outcome::AbortedAt(offset) => Some(end_marker(&txn, false, offset)),
         // The index lists only aborts, so the offset of a commit marker is unknown. The first lost offset is used.

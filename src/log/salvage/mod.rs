@@ -100,7 +100,6 @@ impl Salvage {
         let proven_end = missing::proven_end(&manifest_file::read(&**fs, &dir)?, recovery_point);
         // The offset after the batches and corrupt ranges so far.
         let mut next = Offset::ZERO;
-        // `limit` is the base offset of the next segment.
         for (index, (segment, limit)) in with_limits(&segments, Offset::MAX).enumerate() {
             // No CRC covers a base offset, and the last batch of the log has no successor to confirm its own. The reader therefore checks
             // it against `end`, an offset at which a batch is known to end. After a clean shutdown, the recovery point is such an offset.
@@ -117,8 +116,7 @@ impl Salvage {
                 match reader.step()? {
                     Step::Batch(scanned) => {
                         next = scanned.header.last_offset.next();
-                        // `marker_of` returns the whole batch if it is a transaction marker.
-                        planner.keep(index, &scanned, reader.marker_of(&scanned)?.as_ref());
+                        planner.keep_batch(index, &scanned, reader.marker_of(&scanned)?.as_ref());
                     }
                     Step::Corrupt(mut lost) => {
                         lost.offsets.end = known_end(&lost, segment, recovery_point);
@@ -164,12 +162,8 @@ pub(super) fn known_end(lost: &Corruption, segment: &Segment, recovery_point: Of
 }
 
 fn highest_offset(segment: &Segment) -> Offset {
-    Offset(
-        segment
-            .base_offset()
-            .0
-            .saturating_add(i64::from(MAX_RELATIVE_OFFSET)),
-    )
+    let base = segment.base_offset().0;
+    Offset(base.saturating_add(i64::from(MAX_RELATIVE_OFFSET)))
 }
 
 /// Builds a [`Salvage`] from the batches and corrupt ranges of a log, in offset order.
@@ -188,18 +182,18 @@ struct Planner<'a> {
 }
 
 /// Returns the number of records in a batch, or 1 if the header has no valid count.
-fn records(header: &BatchHeader) -> u64 {
+fn record_count(header: &BatchHeader) -> u64 {
     u64::try_from(header.record_count).unwrap_or(1)
 }
 
 impl Planner<'_> {
     /// Accounts for an intact batch of the segment at `index`.
-    fn keep(&mut self, index: usize, scanned: &Scanned, marker: Option<&Batch<'_>>) {
+    fn keep_batch(&mut self, index: usize, scanned: &Scanned, marker: Option<&Batch<'_>>) {
         let header = &scanned.header;
         self.last_epoch = header.leader_epoch;
         // `rewrites` is empty until the first corrupt range, so this counts only the records after that range.
         if !self.plan.rewrites.is_empty() {
-            self.plan.rescued += records(header);
+            self.plan.rescued += record_count(header);
         }
         self.txns.batch(header, marker);
         if marker.is_some() {
@@ -228,7 +222,6 @@ impl Planner<'_> {
             .without_zeros(segment.file(), lost.offsets.end)?;
         let markers = match LostMarkers::of(segment, &written)? {
             LostMarkers::None => BTreeMap::new(),
-            // The range held exactly one marker, and its bytes could be reconstructed.
             LostMarkers::Restored(marker) => {
                 let offset = self.end_txn(&marker)?.base_offset;
                 self.plan.notes.push(format!(
@@ -236,10 +229,9 @@ impl Planner<'_> {
                 ));
                 [(offset, marker)].into()
             }
-            // The range may have held any number of markers.
             LostMarkers::Unknown => self.end_open_txns(index, &lost.offsets)?,
         };
-        self.fill(index, lost.bytes.clone(), lost.offsets.clone(), markers)
+        self.replace_with_fillers(index, lost.bytes.clone(), lost.offsets.clone(), markers)
     }
 
     /// Plans markers for the transactions that may have ended in the missing `offsets` after the segment at `index`. Without any, the
@@ -253,13 +245,15 @@ impl Planner<'_> {
         let size = segment.size_bytes();
         let markers = self.end_open_txns(index, &offsets)?;
         match markers.keys().next_back() {
-            Some(last) => self.fill(index, size..size, offsets.start..last.next(), markers),
+            Some(last) => {
+                self.replace_with_fillers(index, size..size, offsets.start..last.next(), markers)
+            }
             None => Ok(()),
         }
     }
 
     /// Replaces a `range` of bytes with each marker at its offset, and with fillers for the other `offsets`.
-    fn fill(
+    fn replace_with_fillers(
         &mut self,
         index: usize,
         range: Range<u64>,
@@ -287,16 +281,16 @@ impl Planner<'_> {
         lost: &Range<Offset>,
     ) -> Result<BTreeMap<Offset, Vec<u8>>> {
         let segments = &self.segments[index..];
-        let mut outcomes = outcome::of_each(self.fs, self.dir, segments, self.txns.open(), lost)?;
+        let mut outcomes = outcome::of_txns(self.fs, self.dir, segments, self.txns.open(), lost)?;
         // Proven aborts come first, because their markers have fixed offsets. The other markers take any lost offset that is free.
         outcomes.sort_by_key(|(_, outcome)| *outcome);
         let mut markers = BTreeMap::new();
-        let mut free = (lost.start.0..lost.end.0).map(Offset);
+        let mut free_offsets = (lost.start.0..lost.end.0).map(Offset);
         for (txn, outcome) in outcomes {
             let offset = match outcome {
                 Outcome::StillOpen => continue,
                 Outcome::AbortedAt(offset) => Some(offset),
-                _ => free.find(|offset| !markers.contains_key(offset)),
+                _ => free_offsets.find(|offset| !markers.contains_key(offset)),
             };
             let batches = self
                 .txn_batches
@@ -311,7 +305,7 @@ impl Planner<'_> {
             if outcome == Outcome::Unknown || offset.is_none() {
                 self.plan.aborted += batches
                     .iter()
-                    .map(|(_, batch)| records(&batch.header))
+                    .map(|(_, batch)| record_count(&batch.header))
                     .sum::<u64>();
             }
             self.plan.notes.push(describe(&txn, outcome, offset));

@@ -16,8 +16,8 @@ use crate::log::replay::OpenTxn;
 use crate::segment::Segment;
 use crate::types::{Offset, ProducerId};
 
-/// What happened to a transaction in a corrupt range. The order of the variants is the order in which salvage, the repair that
-/// drops corrupt batches, assigns offsets to new markers.
+/// What happened to a transaction in a corrupt range. The order of the variants is the order in which salvage assigns offsets to new
+/// markers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Outcome {
     /// Its ABORT marker was in the range, at this offset.
@@ -31,7 +31,7 @@ pub(super) enum Outcome {
 }
 
 /// Returns the outcome of each of `txns`. The first of `segments` is the one that has lost the offsets `lost`.
-pub(super) fn of_each(
+pub(super) fn of_txns(
     fs: &dyn FileSystem,
     dir: &Path,
     segments: &[Arc<Segment>],
@@ -45,13 +45,17 @@ pub(super) fn of_each(
     let open_later = open_in_snapshot(fs, dir, lost.end)?;
     let with_outcome = |txn: OpenTxn| match open_later.get(&txn.producer_id) {
         Some(first) if *first <= txn.first_offset => Ok((txn, Outcome::StillOpen)),
-        _ => Ok((txn, by_indexes(segments, &txn, lost)?)),
+        _ => Ok((txn, from_txn_indexes(segments, &txn, lost)?)),
     };
     txns.into_iter().map(with_outcome).collect()
 }
 
 /// Searches the transaction indexes for the first abort, at or after `lost`, that shows what happened to `txn`.
-fn by_indexes(segments: &[Arc<Segment>], txn: &OpenTxn, lost: &Range<Offset>) -> Result<Outcome> {
+fn from_txn_indexes(
+    segments: &[Arc<Segment>],
+    txn: &OpenTxn,
+    lost: &Range<Offset>,
+) -> Result<Outcome> {
     for (i, segment) in segments.iter().enumerate() {
         let entries = match segment.aborted_txns() {
             Err(e) if e.kind() == ErrorKind::CorruptIndex => continue,

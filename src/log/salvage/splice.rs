@@ -1,4 +1,4 @@
-//! The planned content of a segment after *salvage*, the repair that drops corrupt batches: the old file with some byte ranges replaced.
+//! The planned content of a segment after salvage: the old file with some byte ranges replaced.
 //!
 //! Only the replacements are in memory. All other bytes are read from the old file, so even a dry run holds no segment in memory.
 //! The offset index is deleted before the file changes, so that the segment is recovered, and its indexes rebuilt, when the log is loaded.
@@ -53,11 +53,13 @@ impl Rewrite {
     /// Replaces the segment file atomically, or truncates it if it only loses its end.
     ///
     /// `overlay` is present in a dry run. It is the file system below `fs`, and keeps all changes in memory. To avoid a copy of the whole
-    /// segment there, it is told to read the new file from `self`.
+    /// segment there, the overlay reads the new file from `self`.
     pub(crate) fn install(self, fs: &dyn FileSystem, overlay: Option<&OverlayFs>) -> Result<()> {
         let segment = Arc::clone(&self.segment);
         let path = segment.path(SegmentFileKind::Log);
-        if let Some(len) = self.kept_prefix()? {
+        // If the new file ends where the first edit starts, the edits only remove the rest of the old file.
+        let len = self.len()?;
+        if self.edits.keys().next() == Some(&len) {
             return self.truncate(fs, len);
         }
         // After a crash, loading removes a leftover `.cleaned` file.
@@ -66,21 +68,13 @@ impl Rewrite {
             overlay.substitute(&staged, Arc::new(self))?;
         } else {
             // The new file must not be readable by more users than the old one.
-            copy_to_file(fs, &self, 0..self.len()?, &staged, Some(&path))?;
+            copy_to_file(fs, &self, 0..len, &staged, Some(&path))?;
         }
         fs.set_modified(&staged, segment.modified()?)?;
         remove_index(fs, &segment)?;
         fs.rename(&staged, &path)?;
         // Sync the directory again. The sync in `remove_index` only made sure that the index is gone before the file changes.
         sync_name(fs, &path)
-    }
-
-    /// Returns the new length if the only change is that the file loses its end.
-    fn kept_prefix(&self) -> Result<Option<u64>> {
-        let len = self.len()?;
-        // If the new file ends where the first edit starts, the edits only remove the rest of the old file.
-        let first_edit = self.edits.keys().next();
-        Ok((first_edit == Some(&len)).then_some(len))
     }
 
     /// Truncates the file in place. The plan of `klog repair` lists such a change as a truncation and saves only the lost end, so
