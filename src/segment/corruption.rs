@@ -57,7 +57,7 @@ impl Corruption {
 
     pub(super) fn error_of_kind(&self, kind: ErrorKind, path: &Path) -> Error {
         let mut text = format!("{}: {self}", path.display());
-        let resume = Some(self.offsets.end).filter(|end| *end < Offset::MAX);
+        let resume = (self.offsets.end < Offset::MAX).then_some(self.offsets.end);
         if let Some(resume) = resume {
             text = format!("{text}; resume at offset {resume}");
         }
@@ -75,7 +75,6 @@ impl Corruption {
     pub(crate) fn is_zero_tail(&self, file: &dyn File) -> Result<bool> {
         let Range { start, end } = self.bytes;
         let has_plausible_size = end - start >= HEADER_BYTES as u64 || end.is_multiple_of(4096);
-        // `written_end` is the position after the last non-zero byte of the file.
         Ok(self.is_tail && has_plausible_size && written_end(file)? <= start)
     }
 
@@ -104,9 +103,8 @@ impl Corruption {
             let sector_end = (at + 1).next_multiple_of(SECTOR_BYTES);
             part.resize(to_usize(sector_end.min(self.bytes.end) - at), 0);
             file.read_at(&mut part, at)?;
-            // The first sign: the sector may never have reached the disk.
             let is_all_zeros = part.iter().all(|&byte| byte == 0);
-            // The second sign: the sector may have been written half filled. It applies only if the batch reaches the end of the sector.
+            // A sector may have been written half filled only if the batch reaches its end.
             let ends_sector_with_zero = sector_end <= self.bytes.end && part.ends_with(&[0]);
             if is_all_zeros || ends_sector_with_zero {
                 return Ok(true);
@@ -123,12 +121,7 @@ impl Corruption {
     /// known to have had records. The zeros are removed only if the corrupt batch accounts for all offsets of the range below `end`. For
     /// example, if the range starts at offset 10 and its batch has 5 offsets, they are removed if `end` is 15, but not if it is 16.
     pub(crate) fn without_zeros(mut self, file: &Arc<dyn File>, end: Offset) -> Result<Self> {
-        // The four conditions, in order:
-        // 1. The range reaches the end of the file, where preallocated space is.
-        // 2. It is not yet known to be a single batch. If it is, there are no zeros to remove.
-        // 3. Only zeros follow its first batch.
-        // 4. That batch accounts for all offsets below `end`. `check::width` is the number of offsets that it covers according to its
-        //    header. The header may be corrupt, so at least one is assumed.
+        // The header may be corrupt, so the batch is assumed to cover at least one offset.
         if self.is_tail
             && !self.is_one_batch
             && let Some(batch) = self.batch_before_zeros(file)?
@@ -159,14 +152,14 @@ impl Corruption {
         }
         let mut head = [0; HEADER_BYTES];
         file.read_at(&mut head, position)?;
-        // Parses a header. Returns its batch only if the batch fits in the range (`check::frame`) and only zeros follow it.
+        // Returns the batch of a header only if it fits in the range and only zeros follow it.
         let parse_if_last = |head: [u8; HEADER_BYTES]| {
             let header = check::frame(&head, self.bytes.end - position).ok()?;
-            Some(Scanned { position, header }).filter(|batch| batch.end() >= written)
+            let batch = Scanned { position, header };
+            (batch.end() >= written).then_some(batch)
         };
         let mut scan = BatchScan::headers(Arc::clone(file), self.bytes.clone());
-        // Flip each of the 32 bits of the size field in turn. Accept a size if only zeros follow the batch, the batch itself does not end
-        // in too many zeros, and its CRC matches. The CRC check comes last, because it reads the whole batch.
+        // The CRC check comes last, because it reads the whole batch.
         for bit in 0..32 {
             let mut flipped = head;
             flipped[SIZE_AT + bit / 8] ^= 1 << (bit % 8);

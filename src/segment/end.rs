@@ -40,10 +40,8 @@ pub(crate) fn proven_end(
     }
     // The last entry of the time index. It stays all zeros if the index is missing or empty.
     let mut stored = [0; ENTRY_BYTES];
-    match fs.open(
-        &path_of(dir, offsets.start, SegmentFileKind::TimeIndex),
-        OpenMode::Read,
-    ) {
+    let path = path_of(dir, offsets.start, SegmentFileKind::TimeIndex);
+    match fs.open(&path, OpenMode::Read) {
         Ok(index) => {
             // Read the last complete entry. A full disk or a crash may have left a partial entry after it.
             if let Some(last) = (index.len()? / ENTRY_BYTES as u64).checked_sub(1) {
@@ -60,16 +58,14 @@ pub(crate) fn proven_end(
     // A timestamp of 0 is not a real entry: the index is missing or empty, or ends in preallocated zeros.
     let is_proven =
         entry.is_some_and(|entry| entry.timestamp.0 > 0 && entry.offset.next() == recovery_point);
-    Ok(if is_proven && !may_end_gap(fs, dir, recovery_point)? {
-        recovery_point
-    } else {
-        Offset::NONE
-    })
+    if is_proven && !may_end_gap(fs, dir, recovery_point)? {
+        return Ok(recovery_point);
+    }
+    Ok(Offset::NONE)
 }
 
-/// Returns whether an offset gap may end at `offset`, according to the *writer history*: klog's file `klog.writers`, which records
-/// among other things the offsets that truncations have skipped. The history overrides the time index, which has no checksum. A missing
-/// or unparsable history shows no gap.
+/// Returns whether an offset gap may end at `offset`, according to the writer history (`klog.writers`). The history overrides the time
+/// index, which has no checksum. A missing or unparsable history shows no gap.
 fn may_end_gap(fs: &dyn FileSystem, dir: &Path, offset: Offset) -> Result<bool> {
     let path = dir.join(writer_history::FILE);
     let found = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, WriterHistory::parse)?;
@@ -79,11 +75,7 @@ fn may_end_gap(fs: &dyn FileSystem, dir: &Path, offset: Offset) -> Result<bool> 
 impl Segment {
     /// Calls [`proven_end`] for this segment, whose offsets are below `limit`.
     pub(crate) fn proven_end(&self, limit: Offset, recovery_point: Offset) -> Result<Offset> {
-        proven_end(
-            &*self.fs,
-            &self.dir,
-            &(self.base_offset..limit),
-            recovery_point,
-        )
+        let offsets = self.base_offset..limit;
+        proven_end(&*self.fs, &self.dir, &offsets, recovery_point)
     }
 }

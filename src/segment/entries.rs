@@ -21,17 +21,16 @@ pub(super) struct Around<T> {
 
 impl<T: Copy> Around<T> {
     /// Searches a slice. The entries that satisfy `is_before` must precede all others.
-    pub(super) fn within(entries: &[T], is_before: impl Fn(&T) -> bool) -> Self {
-        Self::among(entries.len(), |i| entries.get(i).copied(), is_before)
+    pub(super) fn search_slice(entries: &[T], is_before: impl Fn(&T) -> bool) -> Self {
+        Self::search(entries.len(), |i| entries.get(i).copied(), is_before)
     }
 
     /// Searches the first `count` entries. `entry` returns the entry with a given number.
-    fn among(
+    fn search(
         count: usize,
         entry: impl Fn(usize) -> Option<T>,
         is_before: impl Fn(&T) -> bool,
     ) -> Self {
-        // A binary search for the number of the last entry that satisfies the predicate.
         let last = floor(count, |i| entry(i).is_some_and(|entry| is_before(&entry)));
         let partition_point = last.map_or(0, |i| i + 1);
         let entry = |i| if i < count { entry(i) } else { None };
@@ -97,9 +96,9 @@ impl<const N: usize> Entries<N> {
         entries
     }
 
-    /// Searches the entries as [`Around::within`] does. Entries that are added during the search are ignored.
+    /// Searches the entries as [`Around::search_slice`] does. Entries that are added during the search are ignored.
     pub(super) fn around(&self, is_before: impl Fn(&[u8; N]) -> bool) -> Result<Around<[u8; N]>> {
-        let added = Around::among(self.added_count(), |i| self.added(i), &is_before);
+        let added = Around::search(self.added_count(), |i| self.added(i), &is_before);
         if added.before.is_some() {
             return Ok(added);
         }
@@ -149,7 +148,7 @@ mod tests {
                 for target in 0..n + 2 {
                     let is_before = |entry: &[u8; 1]| entry[0] < target;
                     let found = entries.around(is_before).unwrap();
-                    assert_eq!(found, Around::within(&all, is_before));
+                    assert_eq!(found, Around::search_slice(&all, is_before));
                 }
                 entries.push([n]);
                 all.push([n]);

@@ -1,4 +1,4 @@
-//! Follows a segment that another process appends to. That process, the *owner*, has the log open for writing; this one only reads.
+//! Follows a segment of a read-only log, while the owner appends to it.
 //!
 //! Here the segment contains only the batches that this process has *replayed*, that is, read and applied to its own state of the log.
 //! The `.log` file may already be longer. Only the owner writes the index files, so this process keeps its own index entries in memory.
@@ -31,7 +31,6 @@ impl Segment {
         segment.indexes.store(Arc::new(indexes));
         // An empty list, unlike `None`, prevents a read of the `.txnindex` file, whose entries may be ahead of the replay.
         *segment.aborted.lock() = Some(Arc::default());
-        // `false`: the index files do not match the entries in memory, which start empty.
         SegmentWriter::new(segment, false)
     }
 

@@ -88,8 +88,11 @@ impl GrowingIndexes {
     ) -> Result<Self> {
         let mut offsets = view.offsets().to_vec()?;
         let mut times = view.times().to_vec()?;
-        offsets.retain(|stored| view.offset(stored).is_some_and(|e| e.offset < target));
-        times.retain(|stored| view.time(stored).is_some_and(|e| e.offset < target));
+        offsets.retain(|stored| {
+            view.decode_offset(stored)
+                .is_some_and(|e| e.offset < target)
+        });
+        times.retain(|stored| view.decode_time(stored).is_some_and(|e| e.offset < target));
         Ok(Self {
             base_offset: view.base_offset(),
             capacity,
@@ -166,7 +169,7 @@ impl GrowingIndexes {
     }
 }
 
-/// The offset index entries around a target offset. An entry has the last offset of a batch, and the position at which that batch starts.
+/// The offset index entries around a target offset.
 ///
 /// For example, with entries for the offsets 9, 19 and 29 and the target 12, `floor` is 9, `ceiling` is 19 and `next` is 29.
 #[derive(Clone, Copy, Debug)]
@@ -257,17 +260,20 @@ impl<'a> IndexView<'a> {
 
     /// As [`Self::floor_offset`] among the loaded entries, but reads only a few of them. The caller must check the result against the log.
     pub(super) fn unchecked_floor_offset(&self, target: Offset) -> Result<Option<OffsetEntry>> {
-        let is_before =
-            |stored: &StoredOffset| self.offset(stored).is_some_and(|e| e.offset <= target);
+        let is_before = |stored: &StoredOffset| {
+            self.decode_offset(stored)
+                .is_some_and(|e| e.offset <= target)
+        };
         let found = self.offsets().loaded().unchecked_floor(is_before)?;
-        Ok(found.and_then(|stored| self.offset(&stored)))
+        Ok(found.and_then(|stored| self.decode_offset(&stored)))
     }
 
     /// Returns the offset index entries around `target`.
     pub(super) fn around_offset(&self, target: Offset) -> Result<OffsetSurroundings> {
         let Around { before, at, next } = self.search_offsets(|e| e.offset < target)?;
+        let is_exact = at.is_some_and(|e| e.offset == target);
         Ok(OffsetSurroundings {
-            floor: at.filter(|e| e.offset == target).or(before),
+            floor: if is_exact { at } else { before },
             ceiling: at,
             next,
         })
@@ -310,13 +316,16 @@ impl<'a> IndexView<'a> {
     /// All entries of the offset index.
     pub fn offset_entries(&self) -> Result<Vec<OffsetEntry>> {
         let stored = self.offsets().to_vec()?;
-        Ok(stored.iter().filter_map(|e| self.offset(e)).collect())
+        Ok(stored
+            .iter()
+            .filter_map(|e| self.decode_offset(e))
+            .collect())
     }
 
     /// All entries of the time index.
     pub fn time_entries(&self) -> Result<Vec<TimeEntry>> {
         let stored = self.times().to_vec()?;
-        Ok(stored.iter().filter_map(|e| self.time(e)).collect())
+        Ok(stored.iter().filter_map(|e| self.decode_time(e)).collect())
     }
 
     /// Searches the offset index. The entries that satisfy `is_before` must precede all others.
@@ -324,9 +333,9 @@ impl<'a> IndexView<'a> {
         &self,
         is_before: impl Fn(OffsetEntry) -> bool,
     ) -> Result<Around<OffsetEntry>> {
-        let is_before = |stored: &StoredOffset| self.offset(stored).is_some_and(&is_before);
+        let is_before = |stored: &StoredOffset| self.decode_offset(stored).is_some_and(&is_before);
         let found = self.offsets().around(is_before)?;
-        Ok(found.decoded(|stored| self.offset(stored)))
+        Ok(found.decoded(|stored| self.decode_offset(stored)))
     }
 
     /// Searches the time index. The entries that satisfy `is_before` must precede all others.
@@ -334,15 +343,15 @@ impl<'a> IndexView<'a> {
         &self,
         is_before: impl Fn(TimeEntry) -> bool,
     ) -> Result<Around<TimeEntry>> {
-        let is_before = |stored: &StoredTime| self.time(stored).is_some_and(&is_before);
+        let is_before = |stored: &StoredTime| self.decode_time(stored).is_some_and(&is_before);
         let found = self.times().around(is_before)?;
-        Ok(found.decoded(|stored| self.time(stored)))
+        Ok(found.decoded(|stored| self.decode_time(stored)))
     }
 
     /// Returns whether a time entry was loaded from a file, and so may be corrupt.
     pub(super) fn is_loaded(&self, entry: TimeEntry) -> bool {
         let last = self.times().loaded().last();
-        let last = last.and_then(|stored| self.time(&stored));
+        let last = last.and_then(|stored| self.decode_time(&stored));
         last.is_some_and(|last| entry.timestamp <= last.timestamp)
     }
 
@@ -375,15 +384,13 @@ impl<'a> IndexView<'a> {
         }
     }
 
-    /// Decodes an entry of the offset index.
     #[inline]
-    fn offset(&self, stored: &[u8]) -> Option<OffsetEntry> {
+    fn decode_offset(&self, stored: &[u8]) -> Option<OffsetEntry> {
         OffsetEntry::decode(stored, 0, self.base_offset())
     }
 
-    /// Decodes an entry of the time index.
     #[inline]
-    fn time(&self, stored: &[u8]) -> Option<TimeEntry> {
+    fn decode_time(&self, stored: &[u8]) -> Option<TimeEntry> {
         TimeEntry::decode(stored, 0, self.base_offset())
     }
 }

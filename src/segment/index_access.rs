@@ -62,7 +62,7 @@ impl Segment {
         };
         let opened = ClosedIndexes::new(self.base_offset, offsets, times);
         let mut scan = BatchScan::headers(Arc::clone(&self.file), 0..self.size_bytes());
-        if !self.agrees_in_scan(&opened, Coverage::Whole, &mut scan)?
+        if !self.agrees_with_scan(&opened, Coverage::Whole, &mut scan)?
             || Self::lacks_time_entries(&opened, &mut scan)?
         {
             return Ok(None);
@@ -76,13 +76,13 @@ impl Segment {
     }
 
     /// Returns whether a batch is later than the last time entry. The time index has then lost its end, and would make retention and
-    /// lookups take the segment for older than it is. `scan` starts after the batch of that entry.
+    /// lookups treat the segment as older than it is. `scan` starts after the batch of that entry.
     ///
     /// Such a batch can only follow that entry, which is normally near the end of the segment. If it is not, reading all the rest would
     /// take too long. Then only both ends of the rest are read, and the order of the whole time index is checked.
     fn lacks_time_entries(indexes: &ClosedIndexes, scan: &mut BatchScan) -> Result<bool> {
         let indexes = IndexView::Closed(indexes);
-        // With an empty index there is at most the final time entry, and `agrees_with` has checked that.
+        // With an empty index there is at most the final time entry, and `agrees_with_log` has checked that.
         let (Some(time), Some(last)) = (indexes.last_time()?, indexes.last_offset()?) else {
             return Ok(false);
         };
@@ -128,7 +128,7 @@ impl Segment {
         Ok(())
     }
 
-    /// A failed write is no reason to fail a search, because the entries in memory serve as well.
+    /// A failed write does not fail the search, which can use the entries in memory.
     fn try_rewrite_index_files(&self, offsets: &[u8], times: &[u8]) {
         // This runs inside a read, and a read must not sync. Without the guard, a write may sync another file to get its descriptor.
         let _borrowing = BorrowingWrites::begin();
@@ -151,7 +151,7 @@ impl Segment {
     }
 
     /// Stops searches from rewriting the open index files, whose names are about to be removed or given to other content.
-    pub(super) fn end_index_rewrites(&self) {
+    pub(super) fn stop_index_rewrites(&self) {
         *self.may_rewrite_indexes.lock() = false;
     }
 

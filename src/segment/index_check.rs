@@ -3,7 +3,7 @@
 //! The caller adds each batch in order. The files pass only if they equal, byte for byte, those that recovery would write.
 
 use super::index::GrowingIndexes;
-use super::open::EntriesDue;
+use super::open::IndexBuilder;
 use super::{Scanned, Segment};
 use crate::error::Result;
 use crate::format::names::SegmentFileKind;
@@ -14,7 +14,7 @@ pub(crate) struct IndexCheck {
     /// The expected entries.
     derived: GrowingIndexes,
     /// Decides which batches get an entry in `derived`.
-    entries: EntriesDue,
+    entries: IndexBuilder,
 }
 
 impl IndexCheck {
@@ -22,7 +22,7 @@ impl IndexCheck {
     pub(crate) fn new(segment: &Segment) -> Self {
         Self {
             derived: segment.empty_indexes(),
-            entries: EntriesDue::new(segment.base_offset, segment.options.index_interval_bytes),
+            entries: IndexBuilder::new(segment.base_offset, segment.options.index_interval_bytes),
         }
     }
 
@@ -41,12 +41,8 @@ impl IndexCheck {
             (SegmentFileKind::TimeIndex, times),
         ] {
             let compare = |stored: &[u8]| Ok(stored == expected);
-            let found = read_parsed(
-                &*segment.fs,
-                &segment.path(kind),
-                expected.len() as u64,
-                compare,
-            )?;
+            let path = segment.path(kind);
+            let found = read_parsed(&*segment.fs, &path, expected.len() as u64, compare)?;
             // A file that is missing (`None`) or longer than expected (`Err`) does not match either.
             if !matches!(found, Some(Ok(true))) {
                 return Ok(false);

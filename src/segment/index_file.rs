@@ -99,7 +99,7 @@ impl<const N: usize> IndexFile<N> {
                 }
             }
         };
-        Ok(Around::within(entries, &is_before))
+        Ok(Around::search_slice(entries, &is_before))
     }
 
     /// Returns the last entry that satisfies `is_before`, without the check of the whole file that a first search makes.
@@ -188,7 +188,7 @@ mod tests {
             assert_eq!(index.to_vec().unwrap(), entries);
             for target in 0..count + 3 {
                 let is_before = |entry: &[u8; 8]| *entry < target.to_be_bytes();
-                let whole = Around::within(&entries, is_before);
+                let whole = Around::search_slice(&entries, is_before);
                 assert_eq!(index.around(is_before).unwrap(), whole, "{count} {target}");
                 assert_eq!(index.unchecked_floor(is_before).unwrap(), whole.before);
             }

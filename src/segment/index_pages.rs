@@ -79,7 +79,7 @@ impl<const N: usize> IndexPages<N> {
         cached.with_page(
             page,
             |bytes| self.read_again(page, &pages[page], bytes),
-            |bytes| Around::within(self.entries_of(page, bytes), &is_before),
+            |bytes| Around::search_slice(self.entries_of(page, bytes), &is_before),
         )
     }
 

@@ -8,7 +8,7 @@ use crate::format::names::SegmentFileKind;
 use crate::io::OpenMode;
 use crate::types::to_usize;
 
-/// What an index file is known to hold. The default is nothing. Every log has two of these, so the fields are small.
+/// The known content of an index file, by default none. Every log has two of these, so the fields are small.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct StoredIndex {
     /// The length of the valid start of the file. Unless it is 0, these bytes are all loaded entries and then `added` others.
@@ -45,7 +45,7 @@ impl StoredIndex {
     }
 }
 
-/// What an index file must hold.
+/// The content that an index file must have.
 pub(super) struct IndexWrite<'e, const N: usize> {
     pub(super) kind: SegmentFileKind,
     pub(super) entries: &'e Entries<N>,
@@ -55,7 +55,7 @@ pub(super) struct IndexWrite<'e, const N: usize> {
 }
 
 impl<const N: usize> IndexWrite<'_, N> {
-    /// Writes what `stored` lacks, and updates it. Sets `has_written` before it changes the file.
+    /// Writes the entries that `stored` lacks, and updates it. Sets `has_written` before it changes the file.
     pub(super) fn run(
         self,
         segment: &Segment,

@@ -1,13 +1,5 @@
 //! Finds the batch that holds an offset, and the run of valid batches that a read returns from there.
 //!
-//! Terms:
-//! - A batch is *dense* if it has magic 2, no offset gap before it, and one record for each of its offsets. Its header can then be
-//!   trusted without a CRC check. [`check::is_dense`] takes a range of offsets: the batch must start at its start, and end within it.
-//! - A batch is *intact* if its CRC matches.
-//! - A *corrupt range* is a part of the file with no valid batch. Variables call it `lost`.
-//! - An offset index entry has the position and the last offset of a batch. The *floor* is the last entry at or below the target offset,
-//!   and the *ceiling* is the first one at or above it. Variables call the two together `around`.
-//!
 //! A lookup tries three methods, the cheapest first:
 //! 1. Read the batch that the ceiling points to, if that batch is likely to hold the offset.
 //! 2. Scan headers from the floor, as long as the batches are dense.
@@ -109,7 +101,7 @@ impl Segment {
         // Search the whole segment, and apply `end` afterwards. A batch that straddles `end` would otherwise be reported as a torn write.
         let found = self.locate(target, Extent::unlimited(end.max(self.size_bytes())), ahead)?;
         let found = found.filter(|(batch, _)| batch.position + u64::from(batch.size_bytes) <= end);
-        Ok(found.map(|(batch, held)| (batch, held.min(to_usize(end - batch.position)))))
+        Ok(found.map(|(batch, buffered)| (batch, buffered.min(to_usize(end - batch.position)))))
     }
 
     /// As [`Self::translate_reading`], within `extent`. Fails if `target` may be in a corrupt range.
@@ -123,23 +115,24 @@ impl Segment {
         if let Some(found) = self.read_indexed_batch(&around, target, extent, ahead)? {
             return Ok(Some(found));
         }
-        let (mut scan, scanned) = match self.find_below(&around, target, extent, Consumer::Read)? {
-            (scan, Step::Batch(scanned)) => (scan, scanned),
-            (_, Step::Corrupt(lost)) => return Err(self.error_of(&lost)),
-            (_, Step::End) => return Ok(None),
-        };
+        let (mut scan, scanned) =
+            match self.scan_from_floor(&around, target, extent, Consumer::Read)? {
+                (scan, Step::Batch(scanned)) => (scan, scanned),
+                (_, Step::Corrupt(lost)) => return Err(self.error_of(&lost)),
+                (_, Step::End) => return Ok(None),
+            };
         let batch = BatchPosition {
             base_offset: scan
                 .base_offset_of(&scanned)
-                .map_err(|e| self.undecodable(e, &scanned))?,
+                .map_err(|e| self.decode_error(e, &scanned))?,
             last_offset: scanned.header.last_offset,
             position: scanned.position,
             size_bytes: scanned.header.size_bytes,
         };
-        let held = scan.held_from(scanned.position);
-        let held_bytes = held.len().min(ahead.len());
-        ahead[..held_bytes].copy_from_slice(&held[..held_bytes]);
-        Ok(Some((batch, held_bytes)))
+        let buffered = scan.buffered_from(scanned.position);
+        let copied = buffered.len().min(ahead.len());
+        ahead[..copied].copy_from_slice(&buffered[..copied]);
+        Ok(Some((batch, copied)))
     }
 
     /// Returns the position of the batch that [`Self::translate`] would find. For an offset in a corrupt range, normally returns the start
@@ -152,44 +145,46 @@ impl Segment {
         // the next batch starts at 20, the range has 10-19. The target 17 is then in the range, but after its batch.
         //
         // So return the end of the range if it has a header that is dense, and thus trusted, and that ends below `target`.
-        let edge = |lost: &Corruption| match lost.header {
+        let choose_edge = |lost: &Corruption| match lost.header {
             Some(header) if check::is_dense(&header, &(lost.offsets.start..target)) => {
                 lost.bytes.end
             }
             _ => lost.bytes.start,
         };
-        self.search(target, Extent::unlimited(end), edge)
+        self.position_or_edge(target, Extent::unlimited(end), choose_edge)
     }
 
     /// Returns how many bytes a reader may read if it stops at the offset `bound`. They include a corrupt range that starts below the
     /// bound, so that the reader reports it.
     pub(crate) fn bytes_below(&self, bound: Offset, extent: Extent) -> Result<u64> {
-        let edge = |lost: &Corruption| {
+        let choose_edge = |lost: &Corruption| {
             if lost.offsets.start < bound {
                 lost.bytes.end
             } else {
                 lost.bytes.start
             }
         };
-        Ok(self.search(bound, extent, edge)?.unwrap_or(extent.bytes))
+        Ok(self
+            .position_or_edge(bound, extent, choose_edge)?
+            .unwrap_or(extent.bytes))
     }
 
-    /// Returns the position of the first batch that ends at or after `target`. If `target` may be in a corrupt range, `edge` chooses
+    /// Returns the position of the first batch that ends at or after `target`. If `target` may be in a corrupt range, `choose_edge` chooses
     /// between the start and the end of that range.
-    fn search(
+    fn position_or_edge(
         &self,
         target: Offset,
         extent: Extent,
-        edge: impl Fn(&Corruption) -> u64,
+        choose_edge: impl Fn(&Corruption) -> u64,
     ) -> Result<Option<u64>> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
         if let Some((batch, _)) = self.read_indexed_batch(&around, target, extent, &mut [])? {
             return Ok(Some(batch.position));
         }
-        let (_, step) = self.find_below(&around, target, extent, Consumer::Lookup)?;
+        let (_, step) = self.scan_from_floor(&around, target, extent, Consumer::Lookup)?;
         Ok(match step {
             Step::Batch(scanned) => Some(scanned.position),
-            Step::Corrupt(lost) => Some(edge(&lost)),
+            Step::Corrupt(lost) => Some(choose_edge(&lost)),
             Step::End => None,
         })
     }
@@ -197,7 +192,7 @@ impl Segment {
     /// Returns the first batch or corrupt range that reaches `target`.
     pub(crate) fn step_at(&self, target: Offset, extent: Extent) -> Result<Step> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
-        let (_, step) = self.find_below(&around, target, extent, Consumer::Lookup)?;
+        let (_, step) = self.scan_from_floor(&around, target, extent, Consumer::Lookup)?;
         Ok(step)
     }
 
@@ -213,7 +208,7 @@ impl Segment {
 
     /// Adds the file and the position to a decoding error. For corrupt data, also adds the offset to resume at.
     #[cold]
-    fn undecodable(&self, error: Error, batch: &Scanned) -> Error {
+    fn decode_error(&self, error: Error, batch: &Scanned) -> Error {
         let resume = error
             .is_corrupt_data()
             .then_some(batch.header.last_offset.next().0);
@@ -224,15 +219,15 @@ impl Segment {
     }
 
     /// Scans from the last index entry at or below `target` to the first batch or corrupt range that reaches `target`. Also returns the
-    /// scan, whose buffer may already hold the batch. `consumer` names the calling part of klog, which decides what counts as corrupt.
-    fn find_below(
+    /// scan, whose buffer may already hold the batch.
+    fn scan_from_floor(
         &self,
         around: &OffsetSurroundings,
         target: Offset,
         extent: Extent,
         consumer: Consumer,
     ) -> Result<(BatchScan, Step)> {
-        let mut scan = self.headers_below(around, extent.bytes);
+        let mut scan = self.headers_from_floor(around, extent.bytes);
         let mut dense = DenseScan::new(self.base_offset..extent.limit, around.floor);
         while let Some(scanned) = dense.next(&mut scan)? {
             if scanned.header.last_offset >= target {
@@ -279,17 +274,14 @@ impl Segment {
                 return Ok((0, self.base_offset));
             };
             let has_rejected_entry = max_offset < target;
-            // The batch at the entry's position must be intact, and its offsets must be in order and not below the segment's base
-            // offset (`follows`). One of two things must also hold:
-            // - The batch ends with the entry's offset. This is the normal case.
-            // - A later entry was rejected, and the batch ends below that entry's offset. This is for older brokers, which wrote one
-            //   entry for an append of several batches. Their entries may never match, and rejecting all would lead to position 0.
-            if let Some(Scanned { position, header }) = scan.intact_at(u64::from(entry.position))?
-                && header.follows(self.base_offset)
-                && (header.last_offset == entry.offset
-                    || (has_rejected_entry && header.last_offset <= max_offset))
-            {
-                return Ok((position, header.base_offset));
+            if let Some(Scanned { position, header }) = scan.intact_at(u64::from(entry.position))? {
+                // Older brokers wrote one entry for an append of several batches. Their entries may never match, and rejecting all would
+                // lead to position 0. So once an entry was rejected, a batch that ends below that entry's offset is accepted too.
+                let is_near_enough = has_rejected_entry && header.last_offset <= max_offset;
+                let matches = header.last_offset == entry.offset || is_near_enough;
+                if header.follows(self.base_offset) && matches {
+                    return Ok((position, header.base_offset));
+                }
             }
             max_offset = entry.offset + -1;
         }
@@ -318,7 +310,7 @@ impl Segment {
                 _ => {}
             }
         }
-        Ok((self.headers_below(&around, end), around.floor))
+        Ok((self.headers_from_floor(&around, end), around.floor))
     }
 
     /// Returns the file positions from the ceiling to the entry after it, if the ceiling's batch is likely to hold the target.
@@ -348,7 +340,7 @@ impl Segment {
     }
 
     /// Returns a scan of headers that starts at the last index entry at or below the target.
-    fn headers_below(&self, around: &OffsetSurroundings, end: u64) -> BatchScan {
+    fn headers_from_floor(&self, around: &OffsetSurroundings, end: u64) -> BatchScan {
         let below = around.below(end);
         let scan = BatchScan::headers(Arc::clone(&self.file), below.start..end).mapped();
         // One read should cover all headers in the range, and the header at the next entry. That is not worthwhile if the range is a
@@ -384,7 +376,7 @@ impl Segment {
         };
         let read = self.file.read_mapped(buffer, range.start)?;
         let read_bytes = buffer.get(..read).unwrap_or_default();
-        // `frame` parses the header and checks its size field. Ignore corruption here: the scan from the floor reaches it and reports it.
+        // Ignore corruption here: the scan from the floor reaches it and reports it.
         let Ok(header) = check::frame(read_bytes, rest) else {
             return Ok(None);
         };
@@ -407,14 +399,14 @@ impl Segment {
     }
 
     /// Returns the run of valid batches that starts with `first` and ends at or before the position `upto`. `first` must come from
-    /// [`Self::locate`]. If the caller has already read these bytes, it passes them in `held`, from the start of `first` on.
+    /// [`Self::locate`]. If the caller has already read these bytes, it passes them in `buffered`, from the start of `first` on.
     #[inline]
     pub(crate) fn run_from(
         &self,
         first: &BatchPosition,
         upto: u64,
         extent: Extent,
-        held: Option<&[u8]>,
+        buffered: Option<&[u8]>,
     ) -> Result<Run> {
         let mut run = Run {
             end: first.position,
@@ -423,13 +415,13 @@ impl Segment {
             has_txns: false,
             is_blocked: false,
         };
-        // Reads the headers from the file if there is no `held`.
+        // Reads the headers from the file if the caller has not buffered them.
         let mut scan = None;
         // The run without its last batch.
         let mut before_last = run;
         while run.end < upto {
-            let head = match held {
-                Some(held) => held
+            let head = match buffered {
+                Some(buffered) => buffered
                     .get(to_usize(run.end - first.position)..)
                     .unwrap_or_default(),
                 None => scan
@@ -560,13 +552,12 @@ impl Segment {
             Some(next.map_err(|error| {
                 scan = None;
                 let path = self.path(SegmentFileKind::Log);
-                if error.is_corrupt_data() {
-                    error
-                        .in_file(&path)
-                        .context(format_args!("{}", path.display()))
-                } else {
-                    error
+                if !error.is_corrupt_data() {
+                    return error;
                 }
+                error
+                    .in_file(&path)
+                    .context(format_args!("{}", path.display()))
             }))
         })
     }

@@ -4,6 +4,15 @@
 //! while one [`SegmentWriter`] appends under the log's append lock. Each reader is given the number of bytes that are completely
 //! written, and never reads beyond them.
 //!
+//! Terms:
+//! - A batch is *intact* if its CRC matches. A *defect* is one failed check of a batch.
+//! - A batch is *dense* if it has magic 2, no offset gap before it, and one record for each of its offsets. Its header can then be
+//!   trusted without a CRC check.
+//! - A *corrupt range* reaches from a defective batch to the next valid one. Variables call it `lost`.
+//! - An offset index entry has the position and the last offset of a batch. The *floor* is the last entry at or below a target offset,
+//!   and the *ceiling* is the first one at or above it.
+//! - Bytes of the `.log` file are *pinned* while a zero-copy reader uses them directly in the file.
+//!
 //! Invariants:
 //! - The indexes have the same entries as Kafka's. A batch gets an offset entry once more than `index.interval.bytes` were appended
 //!   since the previous entry. A time entry is added with it if the largest timestamp has increased.
@@ -97,7 +106,7 @@ pub struct Segment {
     created: AtomicI64,
     /// The largest timestamp so far, with its offset. It is read from the time index on first use.
     max_timestamp: Mutex<Option<MaxTimestamp>>,
-    time_proof: Mutex<time::TimeProof>,
+    max_timestamp_check: Mutex<time::MaxTimestampCheck>,
     indexes: ArcSwap<Indexes>,
     /// Whether a search that finds an open index file damaged may rewrite it. Locked while a search derives the entries again.
     may_rewrite_indexes: Mutex<bool>,
@@ -189,7 +198,7 @@ impl Segment {
     /// reader that still has a reference to the segment can continue.
     pub fn detach(&self) -> Result<()> {
         self.aborted_txns()?;
-        self.end_index_rewrites();
+        self.stop_index_rewrites();
         match self.with_indexes(|_| Ok(())) {
             // A corrupt or missing index must not prevent the removal. Only a remaining reader's lookups can fail because of it.
             Err(e) if e.is_corrupt_data() || e.is_not_found() => Ok(()),
@@ -210,13 +219,9 @@ impl Segment {
 
     /// Syncs the index files, and skips missing ones. Does not write index entries that are only in memory.
     pub fn sync_index_files(&self) -> Result<()> {
-        [
-            SegmentFileKind::OffsetIndex,
-            SegmentFileKind::TimeIndex,
-            SegmentFileKind::TxnIndex,
-        ]
-        .into_iter()
-        .try_for_each(|kind| self.sync_index_file(kind))
+        self.sync_index_file(SegmentFileKind::OffsetIndex)?;
+        self.sync_index_file(SegmentFileKind::TimeIndex)?;
+        self.sync_index_file(SegmentFileKind::TxnIndex)
     }
 
     pub(crate) fn sync_index_file(&self, kind: SegmentFileKind) -> Result<()> {

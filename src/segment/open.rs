@@ -98,7 +98,6 @@ impl Segment {
         segment.state = AtomicU8::new(state.number());
         segment.indexes =
             ArcSwap::from_pointee(Indexes::Growing(Box::new(segment.empty_indexes())));
-        // `false`: the index files are not written yet.
         let writer = SegmentWriter::new(Arc::new(segment), false)?;
         Ok(writer.preallocated(preallocate_bytes.unwrap_or(0)))
     }
@@ -115,14 +114,11 @@ impl Segment {
         let file = fs.open(&path, OpenMode::ReadWrite)?;
         let size_bytes = file.len()?;
         if size_bytes > u64::from(MAX_RELATIVE_OFFSET) {
-            return Err(Error::new(
-                ErrorKind::TooLarge,
-                format!(
-                    "{} has {size_bytes} bytes; a segment has at most 2147483647",
-                    path.display()
-                ),
-            )
-            .in_file(&path));
+            let text = format!(
+                "{} has {size_bytes} bytes; a segment has at most 2147483647",
+                path.display()
+            );
+            return Err(Error::new(ErrorKind::TooLarge, text).in_file(&path));
         }
         let segment = Self::from_file(fs, dir, base_offset, options, file, size_bytes, now);
         Ok(Arc::new(segment))
@@ -147,7 +143,7 @@ impl Segment {
             size_bytes: AtomicU64::new(size_bytes),
             created: AtomicI64::new(created.0),
             max_timestamp: Mutex::new(None),
-            time_proof: Mutex::new(super::time::TimeProof::Done(None)),
+            max_timestamp_check: Mutex::new(super::time::MaxTimestampCheck::Done(None)),
             indexes: ArcSwap::from_pointee(Indexes::Closed(OnceCell::new())),
             may_rewrite_indexes: Mutex::new(true),
             aborted: Mutex::new(None),
@@ -182,15 +178,14 @@ impl Segment {
             return Ok(IndexFiles::Wrong);
         }
         let read = ClosedIndexes::in_memory(self.base_offset, &offset_bytes, &time_bytes);
-        Ok(if self.agrees_with(&read, coverage)? {
-            IndexFiles::Sane
-        } else {
-            IndexFiles::Wrong
-        })
+        if !self.agrees_with_log(&read, coverage)? {
+            return Ok(IndexFiles::Wrong);
+        }
+        Ok(IndexFiles::Sane)
     }
 
     /// Opens an index file for reading. Returns `None` if it is missing.
-    fn open_index_file(&self, kind: SegmentFileKind) -> Result<Option<Arc<dyn File>>> {
+    pub(super) fn open_index_file(&self, kind: SegmentFileKind) -> Result<Option<Arc<dyn File>>> {
         match self.fs.open(&self.path(kind), OpenMode::Read) {
             Ok(file) => Ok(Some(file)),
             Err(e) if e.is_not_found() => Ok(None),
@@ -222,13 +217,17 @@ impl Segment {
 
     /// Returns whether indexes that are internally consistent also agree with the log. The last entry of each index must match its
     /// batch, and the time index may be empty only if the first batch has no timestamp.
-    pub(super) fn agrees_with(&self, indexes: &ClosedIndexes, coverage: Coverage) -> Result<bool> {
+    pub(super) fn agrees_with_log(
+        &self,
+        indexes: &ClosedIndexes,
+        coverage: Coverage,
+    ) -> Result<bool> {
         let mut scan = BatchScan::headers(Arc::clone(&self.file), 0..self.size_bytes());
-        self.agrees_in_scan(indexes, coverage, &mut scan)
+        self.agrees_with_scan(indexes, coverage, &mut scan)
     }
 
-    /// As [`Self::agrees_with`]. If the last time entry is compared with its batch, `scan` is left after that batch.
-    pub(super) fn agrees_in_scan(
+    /// As [`Self::agrees_with_log`]. If the last time entry is compared with its batch, `scan` is left after that batch.
+    pub(super) fn agrees_with_scan(
         &self,
         indexes: &ClosedIndexes,
         coverage: Coverage,
@@ -243,15 +242,16 @@ impl Segment {
                 Coverage::Whole => indexes.search_offsets(|e| e.offset < last.offset)?.before,
                 Coverage::Ends => Some(last),
             };
-            if !self.leads_to_its_batch(last, from.map_or(0, |e| u64::from(e.position)))? {
+            if !self.points_to_its_batch(last, from.map_or(0, |e| u64::from(e.position)))? {
                 return Ok(false);
             }
         }
         match indexes.last_time()? {
             // An empty time index is right if the segment has no batch, or if the timestamp of its first batch is unset.
-            None => Ok(!self
-                .first_batch_timestamp()?
-                .is_some_and(TimestampMs::is_some)),
+            None => {
+                let first = self.first_batch_timestamp()?;
+                Ok(!first.is_some_and(TimestampMs::is_some))
+            }
             // Only the first and last offset entries were read, so finding the batch of the time entry would take a long scan. Accept it.
             Some(_) if coverage == Coverage::Ends => Ok(true),
             Some(entry) => match Self::batch_of(&indexes, entry.offset, scan)? {
@@ -285,7 +285,7 @@ impl Segment {
     /// offset is in a gap, the entry may point to the first batch after the gap, because no lookup then misses a record.
     ///
     /// The scan starts at `from`, which must be the position of a batch at or before the entry.
-    fn leads_to_its_batch(&self, entry: OffsetEntry, from: u64) -> Result<bool> {
+    fn points_to_its_batch(&self, entry: OffsetEntry, from: u64) -> Result<bool> {
         let mut scan = BatchScan::headers(Arc::clone(&self.file), from..self.size_bytes());
         let position = u64::from(entry.position);
         loop {
@@ -325,8 +325,7 @@ impl Segment {
     /// retention relies on the largest timestamp.
     pub(super) fn derive_indexes(&self) -> Result<GrowingIndexes> {
         let derived = self.empty_indexes();
-        let mut entries = EntriesDue::new(self.base_offset, self.options.index_interval_bytes);
-        // `Offset::MAX`: no upper limit for the offsets is known. `next_intact` skips corrupt ranges.
+        let mut entries = IndexBuilder::new(self.base_offset, self.options.index_interval_bytes);
         let mut reader = self.reader(Offset::MAX, Consumer::Lookup);
         while let Some(scanned) = reader.next_intact()? {
             entries.add_batch(&derived, &scanned.header, scanned.position);
@@ -385,9 +384,10 @@ impl Segment {
         let mut stored = [0; offset_index::ENTRY_BYTES];
         if let Some(index) = self.open_index_file(SegmentFileKind::OffsetIndex)? {
             let last_entry_at = index.len()?.saturating_sub(stored.len() as u64);
-            match index.read_at(&mut stored, last_entry_at) {
-                Err(e) if !is_unreadable(&e) => return Err(e),
-                _ => {}
+            if let Err(e) = index.read_at(&mut stored, last_entry_at)
+                && !is_unreadable(&e)
+            {
+                return Err(e);
             }
         }
         let entry = OffsetEntry::decode(&stored, 0, self.base_offset);
@@ -411,19 +411,19 @@ impl Segment {
 /// large one.
 fn read_for_check(file: &dyn File, entry_bytes: usize) -> Result<Vec<u8>> {
     let len = file.len()?;
-    let mut bytes;
-    if len <= CHECKED_WHOLE_BYTES || !len.is_multiple_of(entry_bytes as u64) {
+    let ends_in_partial_entry = !len.is_multiple_of(entry_bytes as u64);
+    if len <= CHECKED_WHOLE_BYTES || ends_in_partial_entry {
         // A large file gets here only if it ends in a partial entry. It is then invalid, so reading its start is enough.
-        bytes = vec![0; to_usize(len.min(CHECKED_WHOLE_BYTES + 1))];
+        let mut bytes = vec![0; to_usize(len.min(CHECKED_WHOLE_BYTES + 1))];
         let read = file.read_at(&mut bytes, 0)?;
         bytes.truncate(read);
         // If the file ends in a partial entry, the result must too, so that the check rejects it.
-        if !len.is_multiple_of(entry_bytes as u64) && bytes.len().is_multiple_of(entry_bytes) {
+        if ends_in_partial_entry && bytes.len().is_multiple_of(entry_bytes) {
             bytes.push(0);
         }
         return Ok(bytes);
     }
-    bytes = vec![0; 2 * entry_bytes];
+    let mut bytes = vec![0; 2 * entry_bytes];
     let (first, last) = bytes.split_at_mut(entry_bytes);
     file.read_at(first, 0)?;
     file.read_at(last, len - entry_bytes as u64)?;
@@ -432,7 +432,7 @@ fn read_for_check(file: &dyn File, entry_bytes: usize) -> Result<Vec<u8>> {
 
 /// Decides which batches get index entries while a whole segment is scanned, and adds those entries (tests/spec/log.md 2.15). They
 /// equal the entries of a writer that wrote the segment without a restart.
-pub(super) struct EntriesDue {
+pub(super) struct IndexBuilder {
     /// `index.interval.bytes`.
     interval: u64,
     /// The position of the last batch that got an entry.
@@ -441,7 +441,7 @@ pub(super) struct EntriesDue {
     max: MaxTimestamp,
 }
 
-impl EntriesDue {
+impl IndexBuilder {
     pub(super) fn new(base_offset: Offset, interval: u64) -> Self {
         Self {
             interval,
@@ -459,7 +459,7 @@ impl EntriesDue {
         }
     }
 
-    /// Takes the next batch, and adds entries for it to `indexes` if they are due.
+    /// Adds entries for the next batch to `indexes`, if they are due.
     pub(super) fn add_batch(
         &mut self,
         indexes: &GrowingIndexes,
@@ -487,7 +487,6 @@ impl EntriesDue {
     /// Adds the final time entry of a closed segment, and returns the largest timestamp.
     pub(super) fn finish(self, indexes: &GrowingIndexes) -> MaxTimestamp {
         if self.max.timestamp.is_some() {
-            // The time index reserves its last slot for this entry, so it is added even if the index counts as full.
             indexes.maybe_add_time(self.max.to_entry(), TimeSlot::Reserved);
         }
         self.max

@@ -1,7 +1,6 @@
 //! The fast path for a *point read*, which reads the one batch that contains an offset. It takes one index search and usually one read.
 //!
-//! It handles only *dense* batches ([`check::is_dense`]): those of magic 2 that start right after the previous batch and have one record
-//! for each offset. For any other batch, including a corrupt header, the caller falls back to the general read path.
+//! It handles only dense batches. For any other batch, including a corrupt header, the caller falls back to the general read path.
 
 use std::ops::Range;
 
@@ -24,8 +23,7 @@ pub(crate) struct Point {
 }
 
 impl Segment {
-    /// Reads the batch that holds `target` into `buffer`. `batch_bytes` is an estimate of its size. `extent` is the part of the segment
-    /// that may be read: a number of bytes, and a limit for the offsets.
+    /// Reads the batch that holds `target` into `buffer`. `batch_bytes` is an estimate of its size.
     ///
     /// The read starts at an index entry near the target. Returns `None` unless all batches from there up to the target's batch are dense
     /// and end within [`POINT_BYTES_MAX`] bytes. The general read path then finds the batch or reports the corruption.
@@ -38,14 +36,13 @@ impl Segment {
         buffer: &mut Vec<u8>,
     ) -> Result<Option<Point>> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
-        // Choose the index entry at which to start, and the file positions to read first. `floor` and `ceiling` are the entries below and
-        // above the target. `likely_range` returns a range if the batch of `ceiling` probably contains the target; start there if so.
+        // Start at the ceiling if its batch probably contains the target.
         let (mut entry, range) = if let Some(above) = self.likely_range(&around, extent.bytes) {
             (around.ceiling, above)
         } else {
             let below = around.below(extent.bytes);
-            // Read from `floor`. `below` has the positions from there to `ceiling`. Estimate how far into them the target is, as if every
-            // offset took the same number of bytes. As a margin, add two batches, and then an eighth of the sum.
+            // Start at the floor. Estimate how far towards the ceiling the target is, as if every offset took the same number of bytes. As
+            // a margin, add two batches, and then an eighth of the sum.
             let low = around.floor.map_or(self.base_offset, |entry| entry.offset);
             let high = around.ceiling.map_or(extent.limit, |entry| entry.offset);
             let bytes_per_offset =
@@ -54,49 +51,49 @@ impl Segment {
                 bytes_per_offset.saturating_mul(target.0.abs_diff(low.0)) + 2 * batch_bytes as u64;
             (around.floor, below.start..below.start + guess + guess / 8)
         };
-        // The number of readable bytes from the start of the read to the end of the segment.
-        let rest = extent.bytes.saturating_sub(range.start);
-        // `wanted` is the number of bytes that the buffer should have, and `held` the number that it has. `at` is the position of the
-        // current batch in the buffer, and `next` the base offset that this batch must have.
-        let mut wanted = to_usize(range.end.saturating_sub(range.start)).max(HEADER_BYTES);
-        let mut held = 0;
-        let mut at = 0;
-        let mut next = self.base_offset;
+        let rest_bytes = extent.bytes.saturating_sub(range.start);
+        let mut wanted_bytes = to_usize(range.end.saturating_sub(range.start)).max(HEADER_BYTES);
+        let mut buffered_bytes = 0;
+        let mut batch_start = 0;
+        let mut expected_offset = self.base_offset;
         loop {
-            wanted = wanted.min(to_usize(rest));
+            wanted_bytes = wanted_bytes.min(to_usize(rest_bytes));
             // The segment has no more bytes, or the read has become too large for this path.
-            if wanted <= held || wanted > POINT_BYTES_MAX {
+            if wanted_bytes <= buffered_bytes || wanted_bytes > POINT_BYTES_MAX {
                 return Ok(None);
             }
-            buffer.resize(buffer.len().max(wanted), 0);
-            held += self
-                .file
-                .read_mapped(&mut buffer[held..wanted], range.start + held as u64)?;
+            buffer.resize(buffer.len().max(wanted_bytes), 0);
+            buffered_bytes += self.file.read_mapped(
+                &mut buffer[buffered_bytes..wanted_bytes],
+                range.start + buffered_bytes as u64,
+            )?;
             // The file is shorter than the segment's size.
-            if held < wanted {
+            if buffered_bytes < wanted_bytes {
                 return Ok(None);
             }
             // Step through the headers in the buffer. If the target's batch is not completely there, the outer loop reads more.
-            // `end` is the position in the buffer after the last batch whose header was parsed.
-            let mut end = at;
-            while let Some(head) = buffer[..held].get(at..at + HEADER_BYTES) {
-                // `frame` parses the header, and fails if the size field is impossible or the batch exceeds the segment.
-                let Ok(header) = check::frame(head, rest - at as u64) else {
+            let mut batch_end = batch_start;
+            while let Some(head) =
+                buffer[..buffered_bytes].get(batch_start..batch_start + HEADER_BYTES)
+            {
+                let Ok(header) = check::frame(head, rest_bytes - batch_start as u64) else {
                     return Ok(None);
                 };
                 if let Some(entry) = entry.take() {
                     // The index entry has the last offset of the first batch, which gives the base offset to expect.
-                    next = entry.offset + -i64::from(header.last_offset_delta());
+                    expected_offset = entry.offset + -i64::from(header.last_offset_delta());
                 }
                 // Give up if the batch starts after the target, which means that starting at `ceiling` was wrong, or if it is not dense.
-                if target < next || !check::is_dense(&header, &(next..extent.limit)) {
+                if target < expected_offset
+                    || !check::is_dense(&header, &(expected_offset..extent.limit))
+                {
                     return Ok(None);
                 }
-                end = at + header.size_bytes as usize;
+                batch_end = batch_start + header.size_bytes as usize;
                 if header.last_offset < target {
-                    at = end;
-                    next = header.last_offset.next();
-                } else if end <= held {
+                    batch_start = batch_end;
+                    expected_offset = header.last_offset.next();
+                } else if batch_end <= buffered_bytes {
                     debug_assert!(
                         header.base_offset <= target,
                         "the batch must hold the target"
@@ -104,7 +101,7 @@ impl Segment {
                     let is_transactional = header.attributes.is_transactional();
                     return Ok(Some(Point {
                         position: range.start,
-                        bytes: at..end,
+                        bytes: batch_start..batch_end,
                         is_transactional,
                     }));
                 } else {
@@ -112,7 +109,7 @@ impl Segment {
                 }
             }
             // Read the rest of the current batch, and one more page for the headers after it.
-            wanted = end.max(held) + 4096;
+            wanted_bytes = batch_end.max(buffered_bytes) + 4096;
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Decides, for each kind of code that reads stored batches, which defects it tolerates and which it reports.
 //!
 //! [`super::BatchReader`] detects the defects and consults this table. A "consumer" here is a part of klog, not a Kafka consumer.
-//! A *defect* is one failed check of a batch, such as a wrong CRC or offsets that are out of order.
 
 use crate::format::check::Defect;
 
@@ -37,7 +36,7 @@ pub(super) enum Action {
 impl Consumer {
     /// Returns whether this consumer delivers records to a caller. Such a consumer also checks offsets against the index, and gets a
     /// separate report for each corrupt batch whose offsets are known.
-    pub(super) fn delivers(self) -> bool {
+    pub(super) fn delivers_records(self) -> bool {
         matches!(self, Self::Read | Self::Cursor)
     }
 

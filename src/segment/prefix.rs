@@ -3,7 +3,7 @@
 //! These entries are checked and loaded. The recovery scan then starts at the batch of the last offset entry, not at position 0.
 
 use super::index::{ClosedIndexes, GrowingIndexes, IndexView};
-use super::open::{Coverage, EntriesDue};
+use super::open::{Coverage, IndexBuilder};
 use super::{BatchScan, IndexCapacity, Segment, is_unusable_index};
 use crate::error::Result;
 use crate::format::names::SegmentFileKind;
@@ -20,7 +20,7 @@ pub(crate) struct Prefix {
     /// The index entries of the prefix.
     pub(super) indexes: GrowingIndexes,
     /// Decides which of the scanned batches get index entries.
-    pub(super) entries: EntriesDue,
+    pub(super) entries: IndexBuilder,
     /// The position of the first batch to scan.
     pub(super) position: u64,
     /// The lowest offset that this batch may have.
@@ -32,7 +32,7 @@ impl Segment {
     pub(crate) fn empty_prefix(&self) -> Prefix {
         Prefix {
             indexes: self.empty_indexes(),
-            entries: EntriesDue::new(self.base_offset, self.options.index_interval_bytes),
+            entries: IndexBuilder::new(self.base_offset, self.options.index_interval_bytes),
             position: 0,
             offset: self.base_offset,
         }
@@ -59,12 +59,10 @@ impl Segment {
                 TimeEntry::decode(stored, 0, base).is_some_and(|entry| entry.offset <= last.offset)
             },
         )?;
-        // The entries must be in order and in range (`is_sane`), and the last one of each index must match its batch (`agrees_with`).
-        // `Coverage::Whole` says that `stored` has every entry of the prefix, not only the first and the last.
         let is_sane = self.offset_check().accepts(&offsets) && self.time_check().accepts(&times);
         let stored = ClosedIndexes::in_memory(base, &offsets, &times);
         drop((offsets, times));
-        if !is_sane || !self.agrees_with(&stored, Coverage::Whole)? {
+        if !is_sane || !self.agrees_with_log(&stored, Coverage::Whole)? {
             return Ok(None);
         }
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
@@ -122,9 +120,8 @@ impl Segment {
         kind: SegmentFileKind,
         offset_of: impl Fn(&[u8]) -> Option<Offset>,
     ) -> Result<Option<Offset>> {
-        let file = match self.fs.open(&self.path(kind), OpenMode::Read) {
-            Err(e) if e.is_not_found() => return Ok(None),
-            file => file?,
+        let Some(file) = self.open_index_file(kind)? else {
+            return Ok(None);
         };
         let Some(position) = file.len()?.checked_sub(N as u64) else {
             return Ok(None);

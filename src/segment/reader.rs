@@ -1,7 +1,6 @@
 //! Reads the batches of a segment in order, and returns each valid batch and each corrupt range between them.
 //!
-//! A *defect* is one failed check of a batch. A *corrupt range* reaches from a defective batch to the next valid one. A batch is
-//! *intact* if its CRC matches, and *displaced* if it is intact but its base offset is corrupt.
+//! A batch is *displaced* if it is intact but its base offset is corrupt.
 //!
 //! The CRC of a batch covers neither its base offset nor its length. The reader therefore checks them against the neighbouring batches,
 //! the segment's offset range and the offset index. [`super::policy`] decides which defects are reported, and [`super::resync`] finds
@@ -34,7 +33,7 @@ pub(crate) enum Step {
     End,
 }
 
-/// Checks the batches of one segment file in order. Its [`Consumer`] is the part of klog that reads them, not a Kafka consumer.
+/// Checks the batches of one segment file in order.
 pub(crate) struct BatchReader<'s> {
     scan: BatchScan,
     consumer: Consumer,
@@ -46,14 +45,14 @@ pub(crate) struct BatchReader<'s> {
     segment: Option<&'s Segment>,
     /// The same segment, for a second use of its index: checking the base offsets of intact batches. `None` if the consumer does not ask
     /// for that check, or once the reader has passed the last entry.
-    indexed: Option<&'s Segment>,
+    segment_for_offset_check: Option<&'s Segment>,
     /// The next offset index entry, as found by the last search.
     next_entry: Option<OffsetEntry>,
     /// The position of a later batch that must be reported as displaced. If the offsets of two consecutive batches overlap and either
     /// could be the displaced one, both are reported. This field remembers the second while the first is reported.
-    disputed: Option<u64>,
+    disputed_position: Option<u64>,
     /// The position of the first batch after the last corrupt range. That range explains an offset gap before the batch.
-    resumed: Option<u64>,
+    resumed_position: Option<u64>,
     /// The state of the search for the next batch after a defect. The first defect creates it.
     resync: Option<Box<Resync>>,
 }
@@ -67,10 +66,10 @@ impl<'s> BatchReader<'s> {
             allowed,
             recovery_point: Offset::NONE,
             segment: None,
-            indexed: None,
+            segment_for_offset_check: None,
             next_entry: None,
-            disputed: None,
-            resumed: None,
+            disputed_position: None,
+            resumed_position: None,
             resync: None,
         }
     }
@@ -82,7 +81,7 @@ impl<'s> BatchReader<'s> {
         allowed: Range<Offset>,
         consumer: Consumer,
     ) -> Self {
-        // `Action::Report` for a CRC defect means that the consumer checks every CRC, so it needs whole batches. The 0 is a placeholder.
+        // A consumer that checks every CRC needs whole batches. The 0 is a placeholder.
         let scan = match consumer.action(Defect::Crc(0)) {
             Action::Report => BatchScan::new(Arc::clone(file), 0..len),
             _ => BatchScan::headers(Arc::clone(file), 0..len),
@@ -94,7 +93,7 @@ impl<'s> BatchReader<'s> {
     /// checks base offsets against it.
     pub(super) fn with_index_of(mut self, segment: &'s Segment) -> Self {
         self.segment = Some(segment);
-        self.indexed = self.consumer.delivers().then_some(segment);
+        self.segment_for_offset_check = self.consumer.delivers_records().then_some(segment);
         self
     }
 
@@ -137,8 +136,8 @@ impl<'s> BatchReader<'s> {
             return Ok(Step::End);
         }
         let position = self.scan.position();
-        let follows_corruption = self.resumed == Some(position);
-        Ok(match self.examine(position, follows_corruption)? {
+        let follows_corruption = self.resumed_position == Some(position);
+        Ok(match self.validate_at(position, follows_corruption)? {
             Ok(scanned) => {
                 debug_assert!(
                     scanned.header.follows(self.allowed.start),
@@ -152,7 +151,7 @@ impl<'s> BatchReader<'s> {
                 self.allowed.start = scanned.header.last_offset.next();
                 Step::Batch(scanned)
             }
-            Err(defect) => Step::Corrupt(Box::new(self.skip(position, defect)?)),
+            Err(defect) => Step::Corrupt(Box::new(self.skip_corrupt_range(position, defect)?)),
         })
     }
 
@@ -191,12 +190,11 @@ impl<'s> BatchReader<'s> {
 
     /// Validates the batch at `position`, and returns it or its defect. `follows_corruption` is true for the first batch after a corrupt
     /// range. That batch always gets a CRC check, and the records lost in the range may explain an offset gap before it.
-    fn examine(
+    fn validate_at(
         &mut self,
         position: u64,
         follows_corruption: bool,
     ) -> Result<std::result::Result<Scanned, Defect>> {
-        // `frame_at` parses the header. It finds a defect if the size field is impossible or the batch is incomplete.
         let scanned = match self.scan.frame_at(position)? {
             Ok(scanned) => scanned,
             Err(defect) => return Ok(Err(defect)),
@@ -217,7 +215,7 @@ impl<'s> BatchReader<'s> {
         }
         let has_gap = header.base_offset > self.allowed.start;
         // The batch is displaced if the check of the previous batch has already blamed it, or if the evidence contradicts its gap.
-        if self.disputed == Some(position)
+        if self.disputed_position == Some(position)
             || (has_gap && self.is_displaced(&scanned, follows_corruption)?)
         {
             return Ok(Err(Defect::Displaced(header.base_offset)));
@@ -294,7 +292,7 @@ impl<'s> BatchReader<'s> {
         // far better suspect, and it alone is reported.
         let is_clearly_this_batch = bound == Offset::MAX && slack == 0;
         if fits_after && !is_clearly_this_batch {
-            self.disputed = Some(next.position);
+            self.disputed_position = Some(next.position);
         }
         Ok(true)
     }
@@ -320,29 +318,25 @@ impl<'s> BatchReader<'s> {
     /// Returns the offset of the index entry for `position`, if there is one. The index is searched again only once the reader has passed
     /// the entry that was found last.
     fn indexed_offset(&mut self, position: u64) -> Result<Option<Offset>> {
-        if let Some(segment) = self.indexed
-            && self
-                .next_entry
-                .is_none_or(|e| u64::from(e.position) < position)
+        let is_before = |e: OffsetEntry| u64::from(e.position) < position;
+        if let Some(segment) = self.segment_for_offset_check
+            && self.next_entry.is_none_or(is_before)
         {
-            let is_before = |e: OffsetEntry| u64::from(e.position) < position;
-            // `at` is the first entry at or after `position`.
-            self.next_entry = segment
-                .with_indexes(|view| view.search_offsets(is_before))?
-                .at;
+            let found = segment.with_indexes(|view| view.search_offsets(is_before))?;
+            self.next_entry = found.at;
             if self.next_entry.is_none() {
-                self.indexed = None;
+                self.segment_for_offset_check = None;
             }
         }
-        Ok(self
-            .next_entry
-            .filter(|e| u64::from(e.position) == position)
-            .map(|e| e.offset))
+        match self.next_entry {
+            Some(entry) if u64::from(entry.position) == position => Ok(Some(entry.offset)),
+            _ => Ok(None),
+        }
     }
 
     /// Moves to the next valid batch after a defect at `start`, and returns the range that was skipped.
     #[cold]
-    fn skip(&mut self, start: u64, defect: Defect) -> Result<Corruption> {
+    fn skip_corrupt_range(&mut self, start: u64, defect: Defect) -> Result<Corruption> {
         let mut resync = self
             .resync
             .take()
@@ -375,7 +369,7 @@ impl<'s> BatchReader<'s> {
             // ends here, even if the next batch is corrupt too. The offsets are known if the batch ends at this boundary, they are
             // within `allowed`, the next base offset continues them, and that base offset is part of a header of magic 2.
             if let Some(first) = first
-                && self.consumer.delivers()
+                && self.consumer.delivers_records()
                 && first.end() == at
                 && check::placement(&first.header, &self.allowed).is_none()
                 && self.is_confirmed(&first)?
@@ -387,25 +381,23 @@ impl<'s> BatchReader<'s> {
                 self.allowed.start = first.header.last_offset.next();
                 break Some(self.allowed.start);
             }
-            // `true`: this batch follows corruption. If it is defective too, it joins the corrupt range and the search continues.
-            if let Ok(next) = self.examine(at, true)? {
+            // If this batch is defective too, it joins the corrupt range and the search continues.
+            if let Ok(next) = self.validate_at(at, true)? {
                 // This decompresses a wrapper of magic 0 or 1. If that fails, the offset in its header is the best that is known.
                 let base = self.scan.base_offset_of(&next);
-                self.resumed = Some(at);
+                self.resumed_position = Some(at);
                 break Some(base.unwrap_or(next.header.base_offset));
             }
         };
-        // Whether the range may hold data that is worth saving: a batch that was skipped although its CRC matches.
         let has_intact_bytes = resync.take_skipped_intact();
         self.resync = Some(resync);
+        let spanning = first.filter(|first| first.end() == at);
         Ok(Corruption {
             defect,
             bytes: start..at,
             // `max` keeps the range from being reversed, for example after accepted batches have passed `allowed.end`.
             offsets: from..next.unwrap_or(self.allowed.end).max(self.allowed.start),
-            header: first
-                .filter(|first| first.end() == at)
-                .map(|first| first.header),
+            header: spanning.map(|first| first.header),
             is_one_batch,
             has_intact_bytes,
             is_tail: next.is_none(),
@@ -413,8 +405,7 @@ impl<'s> BatchReader<'s> {
     }
 }
 
-/// The fast path of lookups: a scan of *dense* batches ([`check::is_dense`]), which have magic 2, no offset gap before them and one
-/// record for each offset. It stops at the first other batch, and the caller then switches to a [`BatchReader`].
+/// The fast path of lookups: a scan of dense batches. It stops at the first other batch, and the caller then switches to a [`BatchReader`].
 pub(super) struct DenseScan {
     /// The next batch must start at the start of this range, and end within it. Ends at [`Offset::MAX`] if the end is unknown.
     allowed: Range<Offset>,

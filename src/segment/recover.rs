@@ -110,9 +110,9 @@ impl Segment {
         mut synced_below: Option<Offset>,
         mut on_batch: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
-        // The scan starts at the position `prefix.position` and the offset `prefix.offset`. If the synced records end at or before that
-        // offset, any batch that the scan finds is unsynced. So if a batch starts there (the bytes are not all zeros), give up
-        // `synced_below` now. The scan would otherwise read that batch twice, before and after the sync.
+        // If the synced records end at or before the start of the scan, any batch that the scan finds is unsynced. So if a batch starts
+        // there (the bytes are not all zeros), give up `synced_below` now. The scan would otherwise read that batch twice, before and after
+        // the sync.
         if synced_below.is_some_and(|synced| synced <= prefix.offset) {
             let mut head = [0; HEADER_BYTES];
             self.file.read_at(&mut head, prefix.position)?;
@@ -120,11 +120,10 @@ impl Segment {
                 synced_below = None;
             }
         }
-        // `drop_cache` syncs the file and discards its cached pages. From here on, `None` means that this has been done.
+        // From here on, `None` means that the file has been synced and dropped from the cache.
         if synced_below.is_none() {
             self.file.drop_cache()?;
         }
-        // `entries` decides which batches get index entries, and adds them to the in-memory indexes, `growing`.
         let growing = &prefix.indexes;
         let mut entries = prefix.entries;
         // Creates a reader of the positions `bytes`, whose batches must not start below the offset `first`.
@@ -171,15 +170,13 @@ impl Segment {
             let last_offset = scanned.header.last_offset;
             // An index entry stores an offset as its distance from the base offset, in 31 bits.
             if last_offset.relative_to(self.base_offset).is_none() {
-                return Err(Error::new(
-                    ErrorKind::SegmentOverflow,
-                    format!(
-                        "segment {} holds the offset {}, which is too far from its base",
-                        self.base_offset, last_offset
-                    ),
-                )
-                .at_offset(last_offset)
-                .at_position(scanned.position));
+                let text = format!(
+                    "segment {} holds the offset {}, which is too far from its base",
+                    self.base_offset, last_offset
+                );
+                return Err(Error::new(ErrorKind::SegmentOverflow, text)
+                    .at_offset(last_offset)
+                    .at_position(scanned.position));
             }
             entries.add_batch(growing, &scanned.header, scanned.position);
             on_batch(&scanned.header, reader.marker_of(&scanned)?.as_ref())?;
@@ -252,13 +249,11 @@ impl Segment {
         }
         *self.max_timestamp.lock() = Some(verified.max_timestamp);
         self.indexes.store(Arc::new(verified.indexes));
-        Ok((
-            // `false`: the index files do not match the rebuilt entries yet.
-            SegmentWriter::new(self, false)?,
-            Recovery {
-                truncated_bytes,
-                reason: verified.corruption.map(|lost| lost.to_string()),
-            },
-        ))
+        let writer = SegmentWriter::new(self, false)?;
+        let recovery = Recovery {
+            truncated_bytes,
+            reason: verified.corruption.map(|lost| lost.to_string()),
+        };
+        Ok((writer, recovery))
     }
 }

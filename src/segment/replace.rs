@@ -1,4 +1,4 @@
-//! Truncates a segment while some of the bytes to remove are *pinned*: a zero-copy reader is using them directly in the file.
+//! Truncates a segment while some of the bytes to remove are pinned.
 //!
 //! These bytes must stay readable, so the file cannot be truncated in place. It is replaced, under the same name, by a copy of the
 //! prefix that remains:
@@ -23,12 +23,11 @@ const STEP_BYTES: u64 = 1024 * 1024;
 
 impl Segment {
     /// If bytes after the first `len` are pinned, returns a synced copy of the first `len` bytes that can replace the `.log` file.
-    pub(super) fn prefix_if_pinned(&self, len: u64) -> Result<Option<Arc<dyn File>>> {
+    pub(super) fn copy_prefix_if_pinned(&self, len: u64) -> Result<Option<Arc<dyn File>>> {
         debug_assert!(
             len <= self.size_bytes(),
             "the prefix must be part of the segment"
         );
-        // "Behind" means after: this asks about the bytes from the position `len` on.
         if !self.file.is_pinned_beyond(len)? {
             return Ok(None);
         }
@@ -68,7 +67,7 @@ impl Segment {
     }
 
     /// Durably renames `prefix` over the `.log` file, and returns a segment that reads the new file. `self` still reads the old one.
-    pub(super) fn swapped_for(&self, prefix: Arc<dyn File>) -> Result<Arc<Self>> {
+    pub(super) fn replace_file_with(&self, prefix: Arc<dyn File>) -> Result<Arc<Self>> {
         let from = self.dir.join(self.prefix_file().name());
         match self.fs.rename(&from, &self.path(SegmentFileKind::Log)) {
             Err(e) if !e.is_not_found() => return Err(e),
@@ -85,7 +84,7 @@ impl Segment {
             size_bytes: AtomicU64::new(self.size_bytes()),
             created: AtomicI64::new(self.created.load(Ordering::SeqCst)),
             max_timestamp: Mutex::new(*self.max_timestamp.lock()),
-            time_proof: Mutex::new(*self.time_proof.lock()),
+            max_timestamp_check: Mutex::new(*self.max_timestamp_check.lock()),
             indexes: ArcSwap::new(self.indexes()),
             may_rewrite_indexes: Mutex::new(true),
             aborted: Mutex::new(self.aborted.lock().clone()),

@@ -1,7 +1,7 @@
 //! Finds the position at which the next batch starts after a corrupt one.
 //!
-//! A batch is *intact* if its CRC matches. That alone does not prove that it is a batch of the log, because a record value can itself
-//! contain an intact batch. The evidence for a boundary, strongest first:
+//! A matching CRC alone does not prove that a batch belongs to the log, because a record value can itself contain an intact batch. The
+//! evidence for a boundary, strongest first:
 //!
 //! 1. The CRC of the corrupt batch matches, so the defect is in a field that the CRC does not cover, such as the base offset or the size.
 //!    The CRC is tried at the *stated length*, the one in the size field. In case a bit of that field has flipped, it is also tried at
@@ -11,8 +11,7 @@
 //!    of a record in the corrupt batch. An index entry for one of its batches proves that. Otherwise the bytes before and after the run
 //!    decide, because a record value has its length before it and the rest of its record after it.
 //!
-//! A header is *plausible* if its fields pass the cheap checks of `is_plausible`. [`check::placement`] is one of them: it returns `None`
-//! if the offsets are within the allowed range and the magic is known.
+//! A header is *plausible* if its fields pass the cheap checks of `is_plausible`.
 
 use std::ops::Range;
 
@@ -133,8 +132,8 @@ impl Resync {
         })
     }
 
-    /// Returns whether the CRC matches. Once the budget is used up, returns false without a check. The batch may be intact all the
-    /// same, so `skipped_intact` is set.
+    /// Returns whether the CRC matches. Once the budget is used up, returns false without a check. The batch may be intact nevertheless, so
+    /// `skipped_intact` is set.
     fn is_intact(&mut self, batch: &Scanned) -> Result<bool> {
         self.budget = self
             .budget
@@ -193,8 +192,8 @@ impl Resync {
             }
             from += starts as u64;
             if is_zero {
-                // Skip the hole at the end of a preallocated file. Resume a little before the next data, because a header can start
-                // with zeros. `written_from` returns the position at which the hole ends, or `None` if no data follows.
+                // Skip the hole at the end of a preallocated file. Resume a little before the next data, because a header can start with
+                // zeros.
                 let written = self.probe.file().written_from(from)?.unwrap_or(end);
                 from = from.max(written.saturating_sub(HEADER_BYTES as u64));
             }
@@ -289,12 +288,8 @@ fn has_legacy_lengths(header: &BatchHeader, bytes: &[u8]) -> bool {
     // The position of the key length. Magic 1 has a timestamp of 8 bytes before it.
     let mut at = if header.magic == 0 { 18 } else { 26 };
     for _ in ["key", "value"] {
-        match bytes
-            .get(at..)
-            .and_then(<[u8]>::first_chunk)
-            .copied()
-            .map(i32::from_be_bytes)
-        {
+        let field = bytes.get(at..).and_then(<[u8]>::first_chunk);
+        match field.copied().map(i32::from_be_bytes) {
             // -1 means null, and has no bytes after it.
             Some(len) if len < -1 => return false,
             Some(len) => at += 4 + usize::try_from(len).unwrap_or(0),

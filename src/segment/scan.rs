@@ -35,7 +35,7 @@ const EXPECTED_BYTES_MAX: usize = 64 * 1024;
 
 thread_local! {
     /// A buffer for this thread's next lookup, which then need not allocate and zero a new one.
-    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+    static SPARE_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
 /// A batch that a scan has found.
@@ -73,10 +73,11 @@ pub struct BatchScan {
     chunk_bytes: usize,
     /// The limit to which `chunk_bytes` grows while headers are close together.
     max_chunk_bytes: usize,
-    /// The first `held` bytes are the file's bytes from position `buffer_at` on. The rest is initialized space that later reads reuse.
+    /// The first `buffered` bytes are the file's bytes from position `buffer_position` on. The rest is initialized space that later reads
+    /// reuse.
     buffer: Vec<u8>,
-    buffer_at: u64,
-    held: usize,
+    buffer_position: u64,
+    buffered: usize,
     /// See [`Self::mapped`].
     is_mapped: bool,
 }
@@ -96,7 +97,7 @@ impl BatchScan {
         scan
     }
 
-    /// Tells the scan that about `bytes` bytes will be needed. Up to 64 KiB, they are fetched in one read; a larger hint is ignored.
+    /// Hints that about `bytes` bytes will be needed. Up to 64 KiB, they are fetched in one read; a larger hint is ignored.
     #[must_use]
     pub fn expecting(mut self, bytes: u64) -> Self {
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
@@ -122,8 +123,8 @@ impl BatchScan {
             chunk_bytes,
             max_chunk_bytes: chunk_bytes,
             buffer: Vec::new(),
-            buffer_at: range.start,
-            held: 0,
+            buffer_position: range.start,
+            buffered: 0,
             is_mapped: false,
         }
     }
@@ -177,15 +178,15 @@ impl BatchScan {
 
     /// Returns whether the CRC of a batch matches.
     pub(crate) fn has_valid_crc(&mut self, scanned: &Scanned) -> Result<bool> {
-        Ok(self.sum_of(scanned)?.check().is_ok())
+        Ok(self.checksum_of(scanned)?.check().is_ok())
     }
 
     /// Returns the offset in the first 8 bytes of the batch at `position`, or `None` if fewer bytes remain. Does not change the buffer.
     pub(crate) fn offset_field_at(&self, position: u64) -> Result<Option<Offset>> {
         let mut field = [0; 8];
         // Take the field from the buffer if it is there. Otherwise read it from the file, unless the scan or the file ends first.
-        if let Some(held) = self.held_from(position).first_chunk() {
-            field = *held;
+        if let Some(buffered) = self.buffered_from(position).first_chunk() {
+            field = *buffered;
         } else if position + 8 > self.end || self.file.read_at(&mut field, position)? < 8 {
             return Ok(None);
         }
@@ -204,7 +205,7 @@ impl BatchScan {
         let len = to_usize(self.end.saturating_sub(position)).min(len);
         let bytes = self.bytes_at(position, len)?;
         if bytes.len() < len {
-            return Err(shortened(position));
+            return Err(truncated_while_open(position));
         }
         Ok(bytes)
     }
@@ -238,13 +239,13 @@ impl BatchScan {
 
     /// Checks the CRC of the batch that [`Self::next_batch`] returned last. Holds at most one chunk of the batch in memory.
     pub fn ensure_valid(&mut self, scanned: &Scanned) -> Result<()> {
-        self.sum_of(scanned)?
+        self.checksum_of(scanned)?
             .check()
             .map_err(|e| e.at_position(scanned.position))
     }
 
     /// Computes the CRC of a batch, piece by piece.
-    fn sum_of(&mut self, scanned: &Scanned) -> Result<BatchSum> {
+    fn checksum_of(&mut self, scanned: &Scanned) -> Result<BatchSum> {
         let mut sum = BatchSum::new(&scanned.header);
         let piece_bytes = self.chunk_bytes.max(CHUNK_BYTES);
         let mut at = scanned.position;
@@ -318,19 +319,21 @@ impl BatchScan {
 
     /// Returns the buffered bytes from `position` on.
     #[inline]
-    pub(super) fn held_from(&self, position: u64) -> &[u8] {
-        let from = position.checked_sub(self.buffer_at).map(to_usize);
-        let held = from.and_then(|from| self.buffer.get(from..self.held));
-        held.unwrap_or_default()
+    pub(super) fn buffered_from(&self, position: u64) -> &[u8] {
+        let from = position.checked_sub(self.buffer_position).map(to_usize);
+        let buffered = from.and_then(|from| self.buffer.get(from..self.buffered));
+        buffered.unwrap_or_default()
     }
 
     /// Returns `len` bytes at `position`, or fewer if the file or the scan ends first.
     #[inline]
     fn bytes_at(&mut self, position: u64, len: usize) -> Result<&[u8]> {
-        if position < self.buffer_at || position + len as u64 > self.buffer_at + self.held as u64 {
+        if position < self.buffer_position
+            || position + len as u64 > self.buffer_position + self.buffered as u64
+        {
             self.fill(position, len)?;
         }
-        let rest = self.held_from(position);
+        let rest = self.buffered_from(position);
         Ok(rest.get(..len).unwrap_or(rest))
     }
 
@@ -338,32 +341,28 @@ impl BatchScan {
     /// of the scan. Bytes that are already buffered are not read again.
     fn fill(&mut self, position: u64, len: usize) -> Result<()> {
         debug_assert!(
-            self.held <= self.buffer.len(),
+            self.buffered <= self.buffer.len(),
             "the held bytes must be in the buffer"
         );
         // If `position` is within the buffer, move the bytes from there on to its start.
-        let kept_from = position
-            .checked_sub(self.buffer_at)
-            .map(to_usize)
-            .filter(|&from| from < self.held);
-        let kept = match kept_from {
-            Some(from) => {
-                self.buffer.copy_within(from..self.held, 0);
-                self.held - from
-            }
-            None => 0,
-        };
+        let mut kept = 0;
+        if let Some(from) = position.checked_sub(self.buffer_position).map(to_usize)
+            && from < self.buffered
+        {
+            self.buffer.copy_within(from..self.buffered, 0);
+            kept = self.buffered - from;
+        }
         // A read close to the previous one means that the batches are small, so larger reads save system calls. "Close" is at most one
         // buffer length after the buffered bytes. An empty buffer means that there was no previous read to compare with.
-        let is_near = position <= self.buffer_at + 2 * self.held as u64;
-        if is_near && self.held > 0 {
+        let is_near = position <= self.buffer_position + 2 * self.buffered as u64;
+        if is_near && self.buffered > 0 {
             self.chunk_bytes = self
                 .chunk_bytes
                 .saturating_mul(HEADERS_GROWTH)
                 .min(self.max_chunk_bytes);
         }
-        self.buffer_at = position;
-        self.held = kept;
+        self.buffer_position = position;
+        self.buffered = kept;
         let rest = to_usize(self.end.saturating_sub(position));
         // The number of bytes that the buffer should hold afterwards.
         let target = len.max(self.chunk_bytes).min(rest);
@@ -371,7 +370,7 @@ impl BatchScan {
             return Ok(());
         }
         if self.buffer.is_empty() && target <= EXPECTED_BYTES_MAX {
-            self.buffer = SPARE.try_with(Cell::take).unwrap_or_default();
+            self.buffer = SPARE_BUFFER.try_with(Cell::take).unwrap_or_default();
         }
         if self.buffer.len() < target {
             self.buffer
@@ -390,7 +389,7 @@ impl BatchScan {
             } else {
                 File::read_at
             };
-            self.held = kept + read(&*self.file, free, position + kept as u64)?;
+            self.buffered = kept + read(&*self.file, free, position + kept as u64)?;
         }
         Ok(())
     }
@@ -401,13 +400,13 @@ impl Drop for BatchScan {
         let buffer = std::mem::take(&mut self.buffer);
         if (1..=EXPECTED_BYTES_MAX).contains(&buffer.len()) {
             // The thread-local may already be destroyed if the thread is exiting.
-            let _ = SPARE.try_with(|spare| spare.set(buffer));
+            let _ = SPARE_BUFFER.try_with(|spare| spare.set(buffer));
         }
     }
 }
 
 #[cold]
-fn shortened(position: u64) -> Error {
+fn truncated_while_open(position: u64) -> Error {
     Error::corrupt("the file ends inside a batch: it was truncated while it was open")
         .at_position(position)
 }

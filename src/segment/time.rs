@@ -36,7 +36,7 @@ impl MaxTimestamp {
         }
     }
 
-    /// Takes the timestamp of a batch if it is larger. Of equal timestamps, the first is kept.
+    /// Adopts the timestamp of a batch if it is larger. Of equal timestamps, the first is kept.
     #[inline]
     pub(super) fn update(&mut self, header: &BatchHeader) {
         if header.max_timestamp > self.timestamp {
@@ -54,10 +54,10 @@ impl MaxTimestamp {
 
 /// Whether the largest timestamp that was read from the time index has been compared with the batches.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum TimeProof {
-    /// Not for the batches from this offset on.
+pub(super) enum MaxTimestampCheck {
+    /// The batches from this offset on have not been compared yet.
     DueFrom(Offset),
-    /// Yes, and the index hides this larger timestamp, or none.
+    /// The comparison is done. The value is the larger timestamp that the index hides, if any.
     Done(Option<MaxTimestamp>),
 }
 
@@ -99,27 +99,28 @@ impl Segment {
         let max = MaxTimestamp::from_last_entry(last, self.base_offset);
         *known = Some(max);
         if self.size_bytes() > 0 {
-            *self.time_proof.lock() = TimeProof::DueFrom(max.offset);
+            *self.max_timestamp_check.lock() = MaxTimestampCheck::DueFrom(max.offset);
         }
         Ok(max)
     }
 
-    /// As [`Self::max_timestamp`], for a caller that skips or deletes the segment because of the result. A time index that was cut hides
-    /// later timestamps, so the first call reads the batch headers after its last entry.
+    /// As [`Self::max_timestamp`], for a caller that skips or deletes the segment because of the result. A truncated time index hides later
+    /// timestamps, so the first call reads the batch headers after its last entry.
     pub(crate) fn proven_max_timestamp(&self) -> Result<MaxTimestamp> {
         let max = self.max_timestamp()?;
-        let proof = *self.time_proof.lock();
-        let found = match proof {
-            TimeProof::Done(found) => found,
-            TimeProof::DueFrom(offset) => {
+        let check = *self.max_timestamp_check.lock();
+        let found = match check {
+            MaxTimestampCheck::Done(found) => found,
+            MaxTimestampCheck::DueFrom(offset) => {
                 let found = self.later_timestamp_from(offset, max)?;
-                *self.time_proof.lock() = TimeProof::Done(found);
+                *self.max_timestamp_check.lock() = MaxTimestampCheck::Done(found);
                 found
             }
         };
-        Ok(found
-            .filter(|found| found.timestamp > max.timestamp)
-            .unwrap_or(max))
+        match found {
+            Some(found) if found.timestamp > max.timestamp => Ok(found),
+            _ => Ok(max),
+        }
     }
 
     /// Returns the largest timestamp of the intact batches from `offset` on, if it is above `known`.
@@ -181,7 +182,6 @@ impl Segment {
             mut scan,
             entry,
         } = self.scan_to_time(target, start, end)?;
-        // The fast path handles only *dense* batches: those of magic 2, without an offset gap before them or inside them.
         let mut dense = DenseScan::new(self.base_offset..limit, entry);
         let mut is_intact = true;
         while let Some(scanned) = dense.next(&mut scan)? {
@@ -194,10 +194,8 @@ impl Segment {
                 continue;
             }
             let batch = scan.bytes_of(&scanned)?;
-            if let Some((timestamp, offset)) =
-                first_reaching(&batch, target, start, max_body_bytes)?
-            {
-                return Ok(Some(record_time(&scanned.header, timestamp, offset)));
+            if let Some(found) = first_record_reaching(&batch, target, start, max_body_bytes)? {
+                return Ok(Some(found));
             }
         }
         // The fast path has searched up to the end of the segment.
@@ -210,10 +208,10 @@ impl Segment {
             match reader.step_to(from)? {
                 Step::Batch(scanned) if scanned.header.max_timestamp < target => {}
                 Step::Batch(scanned) => {
-                    let hit =
-                        first_reaching(&reader.bytes_of(&scanned)?, target, start, max_body_bytes)?;
-                    if let Some((timestamp, offset)) = hit {
-                        return Ok(Some(record_time(&scanned.header, timestamp, offset)));
+                    let batch = reader.bytes_of(&scanned)?;
+                    let found = first_record_reaching(&batch, target, start, max_body_bytes)?;
+                    if found.is_some() {
+                        return Ok(found);
                     }
                 }
                 Step::Corrupt(lost) => return Err(self.error_of(&lost)),
@@ -316,11 +314,8 @@ impl Segment {
         decoder.begin(&batch)?;
         while let Some(record) = decoder.next(&batch)? {
             if record.timestamp == max.timestamp {
-                return Ok(Some(record_time(
-                    &first.header,
-                    record.timestamp,
-                    record.offset,
-                )));
+                let found = record_time(&first.header, record.timestamp, record.offset);
+                return Ok(Some(found));
             }
         }
         Ok(None)
@@ -351,16 +346,16 @@ impl Segment {
     }
 }
 
-/// Returns the timestamp and offset of the first record of a batch that is at or after `start` and has a timestamp of at least
-/// `target`.
-fn first_reaching(
+/// Returns the first record of a batch that is at or after `start` and has a timestamp of at least `target`.
+fn first_record_reaching(
     batch: &Batch<'_>,
     target: TimestampMs,
     start: Offset,
     max_body_bytes: usize,
-) -> Result<Option<(TimestampMs, Offset)>> {
+) -> Result<Option<RecordTime>> {
     let header = batch.header();
-    if can_skim(header) {
+    // The timestamps and offsets of such records can be read without a full decode.
+    if header.is_v2() && !header.attributes.is_compressed() {
         return skim_to(header, batch.records_bytes(), target, start);
     }
     let mut decoder = RecordDecoder::new();
@@ -368,30 +363,25 @@ fn first_reaching(
     decoder.begin(batch)?;
     while let Some(record) = decoder.next(batch)? {
         if record.timestamp >= target && record.offset >= start {
-            return Ok(Some((record.timestamp, record.offset)));
+            return Ok(Some(record_time(header, record.timestamp, record.offset)));
         }
     }
     Ok(None)
 }
 
-/// Returns whether the batch can be *skimmed*: the timestamps and offsets of its records can be read without a full decode.
-fn can_skim(header: &BatchHeader) -> bool {
-    header.is_v2() && !header.attributes.is_compressed()
-}
-
-/// As [`first_reaching`], for uncompressed records of magic 2.
+/// As [`first_record_reaching`], for uncompressed records of magic 2.
 fn skim_to(
     header: &BatchHeader,
     records: &[u8],
     target: TimestampMs,
     start: Offset,
-) -> Result<Option<(TimestampMs, Offset)>> {
+) -> Result<Option<RecordTime>> {
     let mut hit = None;
     skim(records, header.record_count, |brief| {
         let timestamp = brief.timestamp(header);
         let offset = brief.offset(header);
         if timestamp >= target && offset >= start {
-            hit = Some((timestamp, offset));
+            hit = Some(record_time(header, timestamp, offset));
         }
         // Continue with the next record until one matches.
         hit.is_none()

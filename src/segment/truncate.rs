@@ -1,13 +1,12 @@
-//! Truncates a segment at a target offset: removes the batch that contains the target, and all later batches. "Cut" in a name here
-//! means truncation.
+//! Truncates a segment at a target offset: removes the batch that contains the target, and all later batches.
 //!
 //! The steps are ordered so that a failure to read or copy changes nothing, and no reader reads beyond the new end:
 //! 1. [`Segment::plan_truncation`] computes what will remain.
 //! 2. [`Segment::apply_truncation`] applies that plan in memory, and the log publishes its new end.
 //! 3. [`SegmentWriter::truncate_file`] truncates the `.log` file, and [`Segment::keep_aborted`] truncates the transaction index.
 //!
-//! Bytes of the `.log` file are *pinned* while a zero-copy reader uses them directly in the file. They must stay readable, so such a
-//! file is not truncated in place. Step 1 copies the bytes that remain, and step 3 renames the copy over the file.
+//! A file with pinned bytes to remove is not truncated in place. Step 1 copies the bytes that remain, and step 3 renames the copy over the
+//! file.
 //!
 //! Implements tests/spec/log.md 2.18.
 
@@ -19,7 +18,7 @@ use super::scan::BatchScan;
 use super::time::MaxTimestamp;
 use super::write::SegmentWriter;
 use super::{IndexCapacity, Segment};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::names::SegmentFileKind;
 use crate::io::File;
 use crate::types::{Offset, TimestampMs};
@@ -67,20 +66,18 @@ impl Segment {
             .unwrap_or(self.size_bytes());
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
         let indexes = self.with_indexes(|view| GrowingIndexes::below(capacity, target, &view))?;
-        self.end_index_rewrites();
+        self.stop_index_rewrites();
         let mut max_timestamp = self.max_timestamp()?;
         // The largest timestamp may be in a removed batch, so compute it again. A segment without timestamps has none afterwards either.
         if max_timestamp.timestamp.is_some() {
-            max_timestamp = self
-                .max_timestamp_below(size_bytes, &indexes)
-                .map_err(|e| {
-                    let path = self.path(SegmentFileKind::Log);
-                    e.context(format_args!(
-                        "read {} before its truncation",
-                        path.display()
-                    ))
+            let with_context = |e: Error| {
+                let path = self.path(SegmentFileKind::Log);
+                let name = path.display();
+                e.context(format_args!("read {name} before its truncation"))
                     .in_file(&path)
-                })?;
+            };
+            let found = self.max_timestamp_below(size_bytes, &indexes);
+            max_timestamp = found.map_err(with_context)?;
         }
         let mut removed = BatchScan::headers(Arc::clone(&self.file), size_bytes..self.size_bytes());
         let first_removed = match removed.next_batch() {
@@ -97,7 +94,7 @@ impl Segment {
             indexes,
             max_timestamp,
             aborted_count: self.aborted_below(target)?,
-            replacement: self.prefix_if_pinned(size_bytes)?,
+            replacement: self.copy_prefix_if_pinned(size_bytes)?,
         })
     }
 
@@ -117,22 +114,21 @@ impl Segment {
     /// and [`Segment::keep_aborted`], once no reader can be directed beyond the new end.
     pub fn apply_truncation(
         self: &Arc<Self>,
-        cut: SegmentTruncation,
+        plan: SegmentTruncation,
         now: TimestampMs,
     ) -> Result<SegmentWriter> {
         debug_assert!(
-            cut.size_bytes <= self.size_bytes(),
+            plan.size_bytes <= self.size_bytes(),
             "a truncation must not extend the segment"
         );
-        self.size_bytes.store(cut.size_bytes, Ordering::SeqCst);
+        self.size_bytes.store(plan.size_bytes, Ordering::SeqCst);
         self.indexes
-            .store(Arc::new(Indexes::Growing(Box::new(cut.indexes))));
-        *self.max_timestamp.lock() = Some(cut.max_timestamp);
+            .store(Arc::new(Indexes::Growing(Box::new(plan.indexes))));
+        *self.max_timestamp.lock() = Some(plan.max_timestamp);
         // As in Kafka, an emptied segment counts as new for time-based rolling.
-        if cut.size_bytes == 0 {
+        if plan.size_bytes == 0 {
             self.created.store(now.0, Ordering::SeqCst);
         }
-        // `false`: the index files do not match the entries in memory, because they may still have removed entries.
-        Ok(SegmentWriter::new(Arc::clone(self), false)?.with_replacement(cut.replacement))
+        Ok(SegmentWriter::new(Arc::clone(self), false)?.with_replacement(plan.replacement))
     }
 }

@@ -9,7 +9,7 @@ use super::Segment;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
 use crate::format::txn_index::{self, AbortedTxn, ENTRY_BYTES};
-use crate::io::{OpenMode, open_bounded};
+use crate::io::{OpenMode, exists, open_bounded};
 use crate::types::{Offset, to_usize};
 
 /// An index of up to this size is accepted however small its segment is, because the index can reach the disk before the `.log` file.
@@ -34,9 +34,8 @@ impl Segment {
         // Each entry has an abort marker in the segment, and a marker is larger than an entry. A valid index is thus smaller than its
         // segment, and a larger file is treated as corrupt.
         let bytes_max = self.size_bytes().max(ALWAYS_ALLOWED_BYTES);
-        // CORRUPT_INDEX tells the code that loads the segment to rebuild the index.
+        // CORRUPT_INDEX makes loading rebuild the index.
         let corrupt = |e: Error| Error::new(ErrorKind::CorruptIndex, e.to_string()).in_file(&path);
-        // `open_bounded` returns `None` for a missing file, and an inner error for a file of more than `bytes_max` bytes.
         let (file, len) = match open_bounded(&*self.fs, &path, bytes_max)? {
             None => return Ok(Vec::new()),
             Some(opened) => opened.map_err(corrupt)?,
@@ -59,29 +58,21 @@ impl Segment {
 
     /// Whether the file exists, even without entries.
     pub(crate) fn has_txn_index(&self) -> Result<bool> {
-        match self.fs.stat(&self.path(SegmentFileKind::TxnIndex)) {
-            Err(e) if e.is_not_found() => Ok(false),
-            found => found.map(|_| true),
-        }
+        exists(&*self.fs, &self.path(SegmentFileKind::TxnIndex))
     }
 
     /// Fails with CORRUPT_INDEX if the marker of an entry is below the segment's base offset (tests/spec/records.md 8.4).
     pub(super) fn check_txn_index(&self) -> Result<()> {
-        match self
-            .aborted_txns()?
-            .iter()
-            .find(|txn| txn.last_offset < self.base_offset)
-        {
-            None => Ok(()),
-            Some(txn) => Err(Error::new(
-                ErrorKind::CorruptIndex,
-                format!(
-                    "the transaction index of segment {} has a marker at offset {}",
-                    self.base_offset, txn.last_offset
-                ),
-            )
-            .in_file(&self.path(SegmentFileKind::TxnIndex))),
-        }
+        let aborted = self.aborted_txns()?;
+        let Some(txn) = aborted.iter().find(|t| t.last_offset < self.base_offset) else {
+            return Ok(());
+        };
+        let text = format!(
+            "the transaction index of segment {} has a marker at offset {}",
+            self.base_offset, txn.last_offset
+        );
+        let path = self.path(SegmentFileKind::TxnIndex);
+        Err(Error::new(ErrorKind::CorruptIndex, text).in_file(&path))
     }
 
     /// Appends an entry, and creates the file if necessary.
@@ -109,10 +100,8 @@ impl Segment {
     /// Returns the number of leading entries whose markers are below `target`.
     pub(super) fn aborted_below(&self, target: Offset) -> Result<usize> {
         let entries = self.aborted_txns()?;
-        Ok(entries
-            .iter()
-            .position(|txn| txn.last_offset >= target)
-            .unwrap_or(entries.len()))
+        let below = entries.iter().take_while(|txn| txn.last_offset < target);
+        Ok(below.count())
     }
 
     /// Truncates the index to its first `count` entries, and syncs it. Does nothing if the file is missing or has no more than that.
@@ -138,10 +127,8 @@ impl Segment {
     /// Empties the index before it is rebuilt. As in Kafka, an existing file is kept with a length of zero.
     pub(super) fn reset_txn_index(&self) -> Result<()> {
         *self.aborted.lock() = None;
-        match self
-            .fs
-            .open(&self.path(SegmentFileKind::TxnIndex), OpenMode::ReadWrite)
-        {
+        let path = self.path(SegmentFileKind::TxnIndex);
+        match self.fs.open(&path, OpenMode::ReadWrite) {
             Ok(file) => file.set_len(0),
             Err(e) if e.is_not_found() => Ok(()),
             Err(e) => Err(e),

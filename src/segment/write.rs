@@ -48,8 +48,7 @@ pub struct SegmentWriter {
     zero_fill: ZeroFill,
 }
 
-/// What a writer has done to the files of its segment, apart from appending batches. When the log is closed, this tells it which
-/// files need a sync.
+/// What a writer has done to the files of its segment, apart from appending batches. A clean shutdown syncs only these files.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FileChanges {
     /// Whether the writer has truncated the `.log` file.
@@ -169,7 +168,6 @@ impl SegmentWriter {
     pub fn store(&mut self, bytes: &[u8]) -> Result<()> {
         let file = &*self.segment.file;
         let end = self.segment.size_bytes();
-        // In a preallocated file, first write the next step of zeros if one is due.
         self.zero_fill
             .prepare(file, &(end..end + bytes.len() as u64));
         file.write_at(bytes, end)
@@ -183,7 +181,6 @@ impl SegmentWriter {
             "a mapped write must only overwrite zeros that were written"
         );
         let end = self.segment.size_bytes();
-        // The last argument is the part of the batch to store last: its length field.
         self.segment
             .file
             .write_mapped(batch, end, SIZE_AT..LEADER_EPOCH_AT)
@@ -261,27 +258,22 @@ impl SegmentWriter {
 
     /// Truncates the `.log` file to the segment's size, after a failed append or a truncation of the log.
     ///
-    /// The bytes to remove may be *pinned*: a zero-copy reader is using them directly in the file ([`crate::io::File::pin`]). The file is
-    /// then durably replaced by a copy of the bytes that remain, and [`Self::segment`] returns a new segment. The old segment can still
-    /// be read up to the truncation point.
+    /// If the bytes to remove are pinned, the file is durably replaced by a copy of the bytes that remain, and [`Self::segment`] returns a
+    /// new segment. The old segment can still be read up to the truncation point.
     pub fn truncate_file(&mut self) -> Result<()> {
         self.zero_fill = ZeroFill::default();
         self.changes.has_truncated = true;
         let segment = &self.segment;
-        let replacement = match self.replacement.clone() {
-            None => segment.prefix_if_pinned(segment.size_bytes())?,
-            prepared => prepared,
-        };
-        match replacement {
-            None => segment.file.set_len(segment.size_bytes()),
-            Some(replacement) => {
-                // Keep the copy until the swap has succeeded, so that a retry after an error uses the same copy.
-                self.replacement = Some(Arc::clone(&replacement));
-                self.segment = segment.swapped_for(replacement)?;
-                self.replacement = None;
-                Ok(())
-            }
+        if self.replacement.is_none() {
+            self.replacement = segment.copy_prefix_if_pinned(segment.size_bytes())?;
         }
+        let Some(replacement) = &self.replacement else {
+            return segment.file.set_len(segment.size_bytes());
+        };
+        // Keep the copy until the swap has succeeded, so that a retry after an error uses the same copy.
+        self.segment = segment.replace_file_with(Arc::clone(replacement))?;
+        self.replacement = None;
+        Ok(())
     }
 
     /// Brings the files into the state of a closed segment (tests/spec/log.md 2.19). Truncates the preallocated end of the `.log` file,

@@ -25,7 +25,7 @@ pub(super) struct ZeroFill {
     /// The position at which the written zeros end.
     filled: u64,
     /// Filling up to this position failed for lack of space, and is not tried again.
-    refused: u64,
+    failed_upto: u64,
 }
 
 impl ZeroFill {
@@ -55,13 +55,13 @@ impl ZeroFill {
         zeros: Range<u64>,
         pages: Pages,
     ) -> Result<()> {
-        if zeros.end <= self.refused || zeros.end > file_size_limit() {
+        if zeros.end <= self.failed_upto || zeros.end > file_size_limit() {
             return Ok(());
         }
         match self.fill(file, zeros.clone(), pages) {
             Err(e) if e.is_no_space() => {
                 // Do not retry this range, and stop `prepare` from filling. Keep the batches and the zeros of earlier calls.
-                self.refused = zeros.end;
+                self.failed_upto = zeros.end;
                 self.preallocated = 0;
                 file.set_len(zeros.start.max(self.filled))
             }
