@@ -39,7 +39,7 @@ use crate::inspect::view::{holders, partitions};
 use crate::inspect::{Selection, ensure_is_dir, is_within};
 use crate::io::{EntryKind, FileSystem, absolute, exists, read_file};
 use crate::log::{Finding, FindingKind, check_link};
-use crate::manager::{introduce_siblings, read_store_file};
+use crate::manager::{link_siblings, read_store_file};
 use crate::types::{Offset, TopicPartition};
 
 pub(crate) use local::check_is_local;
@@ -386,7 +386,7 @@ impl<'a> Run<'a> {
             .iter()
             .map(|target| target.path.clone())
             .collect();
-        introduce_siblings(&*self.targets[0].fs, &paths, &paths)?;
+        link_siblings(&*self.targets[0].fs, &paths, &paths)?;
         self.done
             .copied
             .sort_by(|a, b| a.partition.cmp(&b.partition));

@@ -12,7 +12,7 @@ use super::rewrite::Rewriter;
 use super::source::Source;
 use crate::error::Result;
 use crate::format::record::Record;
-use crate::log::{Log, Shape, with_limits};
+use crate::log::{Log, TruncationCount, with_limits};
 use crate::segment::Segment;
 use crate::types::{Offset, TimestampMs};
 
@@ -62,7 +62,7 @@ impl<'a> Eraser<'a> {
     pub(crate) fn erase(&mut self) -> Result<Erased> {
         self.log.resume()?;
         // This is taken before the search, so that a truncation from here on is detected.
-        let (_, shape) = self.log.segments_and_shape();
+        let (_, truncations) = self.log.segments_and_truncations();
         let (found, affected) = self.find()?;
         // The key index may contain a key even if none of its records is left.
         self.log.key_files().erase()?;
@@ -75,7 +75,7 @@ impl<'a> Eraser<'a> {
             self.log.flush()?;
         }
         for segment in affected {
-            let rewritten = self.rewrite(&segment, shape);
+            let rewritten = self.rewrite(&segment, truncations);
             // This precedes the error check, because a failed rewrite may have replaced the segment.
             self.log.published().note_erasure();
             rewritten?;
@@ -112,8 +112,8 @@ impl<'a> Eraser<'a> {
         Ok((Erased { records, segments }, affected))
     }
 
-    /// Replaces a segment with a copy that lacks the chosen records. Fails if the log was truncated since `shape` was taken.
-    fn rewrite(&mut self, segment: &Arc<Segment>, shape: Shape) -> Result<()> {
+    /// Replaces a segment with a copy that lacks the chosen records. Fails if the log was truncated since `truncations` was taken.
+    fn rewrite(&mut self, segment: &Arc<Segment>, truncations: TruncationCount) -> Result<()> {
         let aborted = segment.aborted_txns()?;
         let mut files = Files::begin(
             self.log,
@@ -132,7 +132,10 @@ impl<'a> Eraser<'a> {
             files.add(bytes, aborted_by(&aborted, &scanned.header))?;
         }
         files.finish()?;
-        self.log
-            .replace_segments(files.hand_over(), std::slice::from_ref(segment), shape)
+        self.log.replace_segments(
+            files.hand_over(),
+            std::slice::from_ref(segment),
+            truncations,
+        )
     }
 }

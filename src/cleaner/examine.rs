@@ -10,7 +10,7 @@ use super::choose::{
     non_active,
 };
 use crate::error::Result;
-use crate::log::{Log, LogEnd, SegmentList, Shape};
+use crate::log::{Log, LogEnd, SegmentList, TruncationCount};
 use crate::types::{Offset, TimestampMs};
 
 /// A snapshot of a log and its cleanable range. It is the input of a pass.
@@ -19,7 +19,7 @@ pub struct Examined {
     /// The segments at the time of the snapshot.
     pub(super) segments: Arc<SegmentList>,
     /// The log's truncation counter at the time of the snapshot. If it changes, the pass cannot replace any more segments.
-    pub(super) shape: Shape,
+    pub(super) truncations: TruncationCount,
     /// The end of the log at the time of the snapshot. A pass ignores later appends.
     pub(super) end: LogEnd,
     /// The range that can be cleaned.
@@ -60,7 +60,7 @@ pub fn examine(
 ) -> Result<Examined> {
     log.resume()?;
     let config = log.config();
-    let (list, shape) = log.segments_and_shape();
+    let (list, truncations) = log.segments_and_truncations();
     let (end, watermarks) = log.ends();
     let bounds = LogBounds {
         start: log.start_offset(),
@@ -114,7 +114,7 @@ pub fn examine(
     };
     Ok(Examined {
         segments: list,
-        shape,
+        truncations,
         end,
         cleanable: Cleanable::new(&segments, dirty.offset, uncleanable, delay_ms),
         rewrites_checkpoint: dirty.rewrites_checkpoint,

@@ -56,13 +56,14 @@ impl Mapping {
             self.keys.clear();
             // The fast path takes the keys from the stored bytes, so the batch must not be compressed. It may stop early.
             if !self.decoder.is_inflating() {
-                self.decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
-                    let hash = match parts.key.of(batch.bytes()) {
-                        Some(key) if parts.offset >= start => Some(map.hash(key)),
-                        _ => None,
-                    };
-                    self.keys.push((parts.offset, hash));
-                });
+                self.decoder
+                    .next_on_fast_path(batch, CHUNK_RECORDS, |parts| {
+                        let hash = match parts.key.of(batch.bytes()) {
+                            Some(key) if parts.offset >= start => Some(map.hash(key)),
+                            _ => None,
+                        };
+                        self.keys.push((parts.offset, hash));
+                    });
             }
             while self.keys.len() < CHUNK_RECORDS
                 && let Some(record) = self.decoder.next(batch)?

@@ -38,7 +38,7 @@ use crate::config::{LogConfig, segment_ms_within};
 use crate::error::Result;
 use crate::format::txn_index::AbortedTxn;
 use crate::format::{offset_index, time_index};
-use crate::log::{LastOfProducers, Log, LogEnd, SegmentList, Shape, with_limits};
+use crate::log::{LastOfProducers, Log, LogEnd, SegmentList, TruncationCount, with_limits};
 use crate::segment::Segment;
 use crate::types::{Offset, TimestampMs};
 
@@ -157,7 +157,7 @@ pub(crate) fn clean_and_release(
             .map(|segment| segment.base_offset())
             .collect(),
         segments: examined.segments,
-        shape: examined.shape,
+        truncations: examined.truncations,
         end: examined.end,
         aborted: Vec::new(),
         dirty,
@@ -188,7 +188,7 @@ struct Pass<'a> {
     /// The base offsets of all segments, which copying still needs.
     bases: Vec<Offset>,
     /// The log's truncation counter when it was examined. A swap fails if it has changed.
-    shape: Shape,
+    truncations: TruncationCount,
     /// The end of the log when it was examined.
     end: LogEnd,
     /// The base offset and the aborted transactions of each segment that has any. A transaction is listed under the segment that holds
@@ -488,7 +488,7 @@ impl<'a> Pass<'a> {
         }
         let (kept, replaced) = group.split_at(kept);
         if !kept.is_empty() {
-            self.log.keep_segments(kept, self.shape)?;
+            self.log.keep_segments(kept, self.truncations)?;
         }
         if let Output::Files(files) = &mut output {
             let written = files.finish()?;
@@ -498,7 +498,7 @@ impl<'a> Pass<'a> {
             }
             let new = files.hand_over();
             self.reporter.watch.set_phase(Phase::Swapping);
-            self.log.replace_segments(new, replaced, self.shape)?;
+            self.log.replace_segments(new, replaced, self.truncations)?;
             self.reporter.watch.set_phase(Phase::Copying);
         }
         Ok(())

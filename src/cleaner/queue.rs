@@ -15,7 +15,7 @@ use super::rewrite::Rewriter;
 use super::source::Source;
 use crate::error::Result;
 use crate::format::batch::BatchHeader;
-use crate::log::{Log, Shape};
+use crate::log::{Log, TruncationCount};
 use crate::segment::Segment;
 use crate::types::Offset;
 
@@ -190,12 +190,12 @@ impl<'a> QueueCleaner<'a> {
     ///
     /// `confirm` lets the caller check that none of the removed records has become needed again. Once the new segment is complete,
     /// `confirm` receives a closure that atomically swaps it in, and must either call that closure or fail. The swap fails if the log's
-    /// truncation counter is no longer `shape`.
+    /// truncation counter is no longer `truncations`.
     pub(crate) fn rewrite(
         &mut self,
         segments: &[Arc<Segment>],
         end: Offset,
-        shape: Shape,
+        truncations: TruncationCount,
         confirm: impl FnOnce(&mut dyn FnMut() -> Result<()>) -> Result<()>,
     ) -> Result<u64> {
         let Some((first, last)) = segments.first().zip(segments.last()) else {
@@ -230,7 +230,7 @@ impl<'a> QueueCleaner<'a> {
         written += files.finish()?;
         confirm(&mut || {
             self.log
-                .replace_segments(files.hand_over(), segments, shape)
+                .replace_segments(files.hand_over(), segments, truncations)
         })?;
         Ok(written)
     }

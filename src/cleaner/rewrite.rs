@@ -191,18 +191,19 @@ impl Rewriter {
             self.judged.clear();
             // The fast path hashes no keys and reads the stored bytes, so it needs the bitmap and an uncompressed batch. It may stop early.
             if uses_bitmap && !self.decoder.is_inflating() {
-                self.decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
-                    let facts = RecordFacts {
-                        offset: parts.offset,
-                        has_key: parts.key.of(batch.bytes()).is_some(),
-                        has_value: parts.value.of(batch.bytes()).is_some(),
-                    };
-                    self.judged.push(Judged {
-                        parts,
-                        facts,
-                        hash: None,
+                self.decoder
+                    .next_on_fast_path(batch, CHUNK_RECORDS, |parts| {
+                        let facts = RecordFacts {
+                            offset: parts.offset,
+                            has_key: parts.key.of(batch.bytes()).is_some(),
+                            has_value: parts.value.of(batch.bytes()).is_some(),
+                        };
+                        self.judged.push(Judged {
+                            parts,
+                            facts,
+                            hash: None,
+                        });
                     });
-                });
             }
             while self.judged.len() < CHUNK_RECORDS
                 && let Some(parts) = self.decoder.advance(batch)?

@@ -8,7 +8,7 @@ use super::output::{Files, SEGMENT_BYTES_MAX, aborted_by};
 use super::pass::PassOptions;
 use super::source::Source;
 use crate::error::Result;
-use crate::log::{Log, Shape};
+use crate::log::{Log, TruncationCount};
 use crate::segment::Segment;
 use crate::types::Offset;
 
@@ -26,12 +26,12 @@ pub(crate) fn split(log: &Log, base: Offset, position: u64) -> Result<()> {
         log.roll_for_upkeep()?;
     }
     log.sync_closed_segments()?;
-    let (segments, shape) = log.segments_and_shape();
+    let (segments, truncations) = log.segments_and_truncations();
     match segments.from_floor(base) {
         // A segment with a successor is closed.
         [segment, next, ..] if segment.base_offset() == base => log
             .rewriting(segment.size_bytes(), || {
-                rewrite(log, segment, next.base_offset(), position, shape)
+                rewrite(log, segment, next.base_offset(), position, truncations)
             }),
         // No closed segment starts at `base`, for example because it was deleted meanwhile. There is nothing to split.
         _ => Ok(()),
@@ -39,13 +39,13 @@ pub(crate) fn split(log: &Log, base: Offset, position: u64) -> Result<()> {
 }
 
 /// Copies `segment`, whose offsets are below `limit`, into its parts, and replaces it with them. Fails if the log's truncation counter is
-/// no longer `shape`.
+/// no longer `truncations`.
 fn rewrite(
     log: &Log,
     segment: &Arc<Segment>,
     limit: Offset,
     position: u64,
-    shape: Shape,
+    truncations: TruncationCount,
 ) -> Result<()> {
     let aborted = segment.aborted_txns()?;
     let part_bytes_max = u64::from(log.config().roll_bytes());
@@ -84,5 +84,9 @@ fn rewrite(
         next = scanned.header.last_offset.next();
     }
     files.finish()?;
-    log.replace_segments(files.hand_over(), std::slice::from_ref(segment), shape)
+    log.replace_segments(
+        files.hand_over(),
+        std::slice::from_ref(segment),
+        truncations,
+    )
 }

@@ -202,7 +202,7 @@ impl BrokerConfig {
     }
 
     /// Whether a store runs the manager.
-    pub(crate) fn is_stores(&self) -> bool {
+    pub(crate) fn is_run_by_store(&self) -> bool {
         self.rules == ManagerRules::STORE
     }
 

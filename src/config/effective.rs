@@ -132,7 +132,7 @@ impl Resolved {
         }
         // A store syncs its logs by itself.
         config.has_default_flush =
-            !follows_kafka && !self.broker.is_stores() && !config.states(&FLUSH_MS.def);
+            !follows_kafka && !self.broker.is_run_by_store() && !config.states(&FLUSH_MS.def);
         config.rules = LogRules::resolve(&config, follows_kafka, has_bounds, self);
         config
     }

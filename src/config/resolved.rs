@@ -94,7 +94,7 @@ impl Resolved {
     }
 
     /// Whether this run is a program's, which applies its logs' rules without being asked to.
-    pub(crate) fn is_owners(&self) -> bool {
+    pub(crate) fn runs_upkeep(&self) -> bool {
         self.purpose() == Purpose::Program && !self.broker.rules.leaves_upkeep_to_owner
     }
 

@@ -24,7 +24,7 @@ pub(crate) struct LogRules {
     pub(crate) follows_kafka: bool,
     /// Calls mean what they do in Kafka, even if they then remove or return more than was asked for. Only a stated `klog.defaults=kafka`
     /// has this, because it concerns the program and not the files.
-    pub(crate) has_kafkas_calls: bool,
+    pub(crate) has_kafka_semantics: bool,
     /// `retention.ms` is a store's maximum age. It deletes records that a group has not consumed, and waits for no future timestamp.
     /// Only a dead job delays it.
     pub(crate) has_strict_max_age: bool,
@@ -64,13 +64,13 @@ impl LogRules {
         run: &Resolved,
     ) -> Self {
         let kind = config.kind();
-        let has_upkeep = has_bounds && run.is_owners();
+        let has_upkeep = has_bounds && run.runs_upkeep();
         let is_declared = kind.is_some();
         let is_queue = kind == Some(TopicKind::Queue);
         let is_table = kind == Some(TopicKind::Table);
         Self {
             follows_kafka,
-            has_kafkas_calls: follows_kafka && run.broker.follows_kafka,
+            has_kafka_semantics: follows_kafka && run.broker.follows_kafka,
             has_strict_max_age: is_declared,
             deletes_when_consumed: is_queue,
             frees_space_on_full_disk: is_declared,

@@ -591,7 +591,7 @@ fn not_to_be_appended(record: &klog_record, index: usize) -> Error {
 fn timestamp_or_now(given: TimestampMs, log: &Log, now: TimestampMs) -> TimestampMs {
     match given.0 {
         TIMESTAMP_NOW => now,
-        0 if !log.config().rules.has_kafkas_calls => now,
+        0 if !log.config().rules.has_kafka_semantics => now,
         _ => given,
     }
 }

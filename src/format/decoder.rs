@@ -132,11 +132,11 @@ impl RecordDecoder {
     /// Begins with a batch. Its checksum is not checked here.
     pub fn begin(&mut self, batch: &Batch<'_>) -> Result<()> {
         self.inflated.clear();
-        self.begin_behind(batch)
+        self.begin_keeping_buffer(batch)
     }
 
     /// Begins with a batch, keeping what was decompressed of those before: places of their records stay good.
-    pub fn begin_behind(&mut self, batch: &Batch<'_>) -> Result<()> {
+    pub fn begin_keeping_buffer(&mut self, batch: &Batch<'_>) -> Result<()> {
         let header = batch.header();
         self.left = Left::Nothing;
         self.is_foreign = false;
@@ -276,7 +276,7 @@ impl RecordDecoder {
     /// Gives up to `max` of the next records of a batch of magic 2, as long as they are usual and at hand, and never the last one:
     /// what [`Self::next_parts`] would give, in fewer steps. That goes on from there.
     #[inline(always)]
-    pub(crate) fn give_usual(
+    pub(crate) fn next_on_fast_path(
         &mut self,
         batch: &Batch<'_>,
         max: usize,
@@ -299,9 +299,9 @@ impl RecordDecoder {
         self.left = Left::Records(left);
     }
 
-    /// As [`Self::give_usual`], but checks and skips the records below `offset`.
+    /// As [`Self::next_on_fast_path`], but checks and skips the records below `offset`.
     #[inline(never)]
-    pub(crate) fn skip_usual(&mut self, batch: &Batch<'_>, offset: Offset) {
+    pub(crate) fn skip_on_fast_path(&mut self, batch: &Batch<'_>, offset: Offset) {
         let Left::Records(mut left) = self.left else {
             return;
         };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::error::Result;
 use crate::io::{FileSystem, Rank};
 use crate::log::Log;
-use crate::manager::{Manager, count_files, keeper_of};
+use crate::manager::{Manager, count_files, why_records_stay};
 
 /// How much of a size limit a directory uses.
 #[derive(Clone, Copy, Debug)]
@@ -33,5 +33,5 @@ pub fn limit_use(
 
 /// Says what keeps the log's records when its directory is at the limit, in the words of a refused append.
 pub fn explain_limit(manager: &Manager, log: &Log) -> Result<String> {
-    keeper_of(log, &manager.config().broker)
+    why_records_stay(log, &manager.config().broker)
 }

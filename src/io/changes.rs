@@ -269,7 +269,7 @@ impl DirWatch {
     }
 
     /// Rings `bell` at the next change. Its thread must use [`sleep`].
-    pub(crate) fn ring_on_change(&self, bell: &Arc<Bell>) {
+    pub(crate) fn wake_on_change(&self, bell: &Arc<Bell>) {
         self.with_state(AsOf::LastCheck, |state| {
             let dir = state.dirs.get_mut(&self.id)?;
             dir.bells

@@ -465,7 +465,7 @@ pub fn create_dir_all(fs: &dyn FileSystem, path: &Path) -> Result<()> {
 /// Replaces a small file so that a power cut leaves the old or the new content, never a mixture: write `NAME.tmp`,
 /// sync, rename, sync the directory (records.md 10.6).
 pub fn replace_file(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<()> {
-    replace_file_unnamed(fs, path, content)?;
+    replace_file_without_dir_sync(fs, path, content)?;
     match parent_of(path) {
         Some(dir) => fs.sync_dir(dir),
         None => Ok(()),
@@ -476,12 +476,16 @@ pub fn replace_file(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<
 pub type KeptOpen = Option<Arc<dyn Send + Sync>>;
 
 /// As [`replace_file`] without the sync of its directory: after a power cut the file is the old or the new one, and whole.
-pub fn replace_file_unnamed(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<()> {
+pub fn replace_file_without_dir_sync(
+    fs: &dyn FileSystem,
+    path: &Path,
+    content: &[u8],
+) -> Result<()> {
     replace_file_by(fs, path, content, |file| file.sync())
 }
 
 /// As [`replace_file`] without any sync: whole after a crash of the process, anything after a power cut.
-pub fn replace_file_loosely(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<()> {
+pub fn replace_file_unsynced(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<()> {
     replace_file_by(fs, path, content, |_| Ok(()))
 }
 

@@ -69,7 +69,7 @@ impl Builder<'_> {
     /// The offset below which a run may have records. A get can then ignore the unsynced ones, and find the record before them.
     pub(super) fn limit(&self) -> Offset {
         let log = &self.lane.log;
-        if log.is_followed() {
+        if log.has_read_only_manager() {
             log.end_offset()
         } else {
             log.published().durable_offset().min(log.end_offset())

@@ -54,7 +54,7 @@ pub(super) fn of(log: &Log, segments: &SegmentList, offsets: &Range<Offset>) -> 
         bytes: batch.position + u64::from(batch.size_bytes),
     };
     // Only a file needs the identity.
-    let identity = if log.is_followed() {
+    let identity = if log.has_read_only_manager() {
         None
     } else {
         log.identity()?

@@ -76,7 +76,7 @@ impl Partition {
     /// A table always has an index, and another topic from its first lookup on.
     fn is_wanted(&self) -> bool {
         let log = &self.lane.log;
-        !log.is_followed()
+        !log.has_read_only_manager()
             && (self.is_looked_up()
                 || log.key_files().is_present()
                 || log.config().kind() == Some(TopicKind::Table))

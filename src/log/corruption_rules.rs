@@ -93,7 +93,7 @@ impl CorruptionRules {
         Self {
             stated,
             reads_past_corruption: is_salvage || broker.reads_past_corruption,
-            trusts_recovered: broker.is_stores() && stated.is_none(),
+            trusts_recovered: broker.is_run_by_store() && stated.is_none(),
             verifies: broker.verify_on_open,
             active_scan,
             custody,

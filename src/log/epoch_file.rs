@@ -2,7 +2,7 @@
 //!
 //! The file is always replaced as a whole, by a rename. The `store` methods differ in how much they sync, and change the cache only
 //! after the file has been replaced. A file is *loose* if its content may not be synced yet. Of the functions that replace it,
-//! `replace_file` syncs the content and the directory, `replace_file_unnamed` only the content, and `replace_file_loosely` nothing.
+//! `replace_file` syncs the content and the directory, `replace_file_without_dir_sync` only the content, and `replace_file_unsynced` nothing.
 //!
 //! Implements tests/spec/state.md 7, tests/spec/records.md 10 and tests/spec/hard-cases.md HC17.
 
@@ -12,8 +12,8 @@ use std::sync::Arc;
 use crate::error::Result;
 use crate::format::epoch_checkpoint;
 use crate::io::{
-    FileSystem, OpenMode, read_file, remove_file_if_exists, replace_file, replace_file_loosely,
-    replace_file_unnamed,
+    FileSystem, OpenMode, read_file, remove_file_if_exists, replace_file, replace_file_unsynced,
+    replace_file_without_dir_sync,
 };
 use crate::state::epochs::EpochCache;
 use crate::types::{LeaderEpoch, Offset};
@@ -121,14 +121,14 @@ impl EpochFile {
 
     /// As [`Self::store_as`], but does not sync the directory. Until the caller does, power loss may restore the old file.
     pub(super) fn store_without_dir_sync(&mut self, next: EpochCache) -> Result<()> {
-        self.store_with(next, replace_file_unnamed)
+        self.store_with(next, replace_file_without_dir_sync)
     }
 
     /// As [`Self::store_as`], but syncs nothing. [`Self::settle`] syncs the content later.
     pub(super) fn store_loosely(&mut self, next: EpochCache) -> Result<()> {
         // The flag is set first, because the unsynced file may be in place even if the call fails.
         self.is_loose = true;
-        self.store_with(next, replace_file_loosely)
+        self.store_with(next, replace_file_unsynced)
     }
 
     /// Stores the epoch of a new log's first append in advance, so that this append need not write the file. The log's first flush syncs
@@ -138,7 +138,7 @@ impl EpochFile {
             self.cache.is_empty(),
             "the first epoch must not replace other epochs"
         );
-        self.store_with(first_epochs(), replace_file_unnamed)
+        self.store_with(first_epochs(), replace_file_without_dir_sync)
     }
 
     /// Undoes [`Self::store_first`] in the cache, for a loaded log that is still empty. The file is not rewritten, which saves a write.
@@ -157,7 +157,7 @@ impl EpochFile {
         if !self.is_loose {
             return Ok(());
         }
-        self.store_with(self.cache.clone(), replace_file_unnamed)?;
+        self.store_with(self.cache.clone(), replace_file_without_dir_sync)?;
         self.is_loose = false;
         Ok(())
     }

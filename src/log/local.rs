@@ -151,7 +151,7 @@ impl LocalLog {
 
     /// Releases this log's segments below `base` from the journal. Call this before they are truncated, replaced or moved, so that a
     /// replay of the journal does not write to them.
-    pub(super) fn leave_journal(&self, base: Offset) -> Result<()> {
+    pub(super) fn release_from_journal(&self, base: Offset) -> Result<()> {
         self.health().journal().release(&self.partition, base)
     }
 

@@ -95,7 +95,7 @@ pub use counters::LogCounts;
 pub(crate) use cursor::SharedTruncations;
 pub use cursor::{ControlRecords, Cursor, CursorOptions, RecordSlice};
 pub(crate) use dir::spill::has_spilled;
-pub use dir::{DirHealth, Event, EventKind, FlushStats, NewName};
+pub use dir::{DirHealth, Event, EventKind, FlushStats, NewDirEntry};
 pub(crate) use dir::{
     EventListener, Monitor, Shared, SyncRequests, Urgency, Wake, note_atomic_writes,
 };
@@ -114,7 +114,7 @@ pub use read::{FirstBatch, Isolation, ReadCut, ReadOptions, ReadResult, TimeTarg
 pub(crate) use read_only::FileVersion;
 pub use read_only::{Refreshed, Stored};
 pub(crate) use redo::{check_journal, complete_writes, read_if_idle, with_writes_completed};
-pub use remove::{Deleted, Expired, RetentionInput, SegmentAge, Shape, expired_segments};
+pub use remove::{Deleted, Expired, RetentionInput, SegmentAge, TruncationCount, expired_segments};
 pub(crate) use replay::TxnReplay;
 pub use report::{Finding, FindingKind, LoadNotes, escape, shell_word};
 pub(crate) use salvage::{Salvage, is_filler, proven_end};
@@ -297,7 +297,7 @@ impl Log {
         }
         if before.cleanup_policy != after.cleanup_policy || before.rules != after.rules {
             // The demand depends on these settings. It is updated even while the log is frozen, for example by a move.
-            self.writer.lock_frozen().update_demand();
+            self.writer.lock_even_if_frozen().update_demand();
         }
         // An append that waits for space may be possible with the new limits.
         self.space_waiters().wake();

@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::load::list_segment_files;
-use super::verdict::{CURES, Damage, Policy, Verdict};
+use super::verdict::{Damage, Policy, REMEDIES, Verdict};
 use super::{Finding, FindingKind, identity};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{BatchHeader, SIZE_AT};
@@ -277,7 +277,7 @@ impl Redo {
     fn check_intact(&self, dir: &Path, policy: Policy) -> Result<()> {
         match &self.corruption {
             Some(what) if policy.verdict(Damage::Corrupt) == Verdict::Fail => {
-                let text = format!("{what}, and any log may lack synced writes; {CURES}");
+                let text = format!("{what}, and any log may lack synced writes; {REMEDIES}");
                 Err(Error::new(ErrorKind::CorruptState, text).in_file(&dir.join(FILE)))
             }
             _ => Ok(()),
@@ -505,7 +505,7 @@ pub(crate) fn complete_writes(
     if policy == Policy::Fail
         && let Some(Finding { text, .. }) = redo.rejections().next()
     {
-        let text = format!("{text}; {CURES}");
+        let text = format!("{text}; {REMEDIES}");
         return Err(Error::new(ErrorKind::CorruptState, text).in_file(&path));
     }
     // Parts that seem present are written too: after a failed sync, only the page cache may have them.

@@ -63,7 +63,7 @@ impl Policy {
     pub(crate) fn of_journal(config: &BrokerConfig) -> Self {
         match config.stated_on_corruption() {
             Some(stated) => Self::stated(stated),
-            None if config.is_stores() => Self::Fail,
+            None if config.is_run_by_store() => Self::Fail,
             None if config.follows_kafka => Self::Kafka,
             None => Self::FailIfProven,
         }
@@ -102,5 +102,5 @@ pub(crate) enum Verdict {
 }
 
 /// The end of every error for the verdict [`Verdict::Fail`].
-pub(crate) const CURES: &str = "the log is unchanged; restore it from a backup, or accept the loss with `klog repair --apply` or \
+pub(crate) const REMEDIES: &str = "the log is unchanged; restore it from a backup, or accept the loss with `klog repair --apply` or \
                                 klog.on.corruption=salvage (in a store, the option salvage)";

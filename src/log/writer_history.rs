@@ -47,7 +47,7 @@ use crate::format::uuid::Uuid;
 use crate::format::writer_history::{FILE, WriterHistory};
 use crate::io::{
     FileSystem, SMALL_FILE_BYTES_MAX, read_parsed, remove_file_if_exists, replace_file,
-    replace_file_unnamed,
+    replace_file_without_dir_sync,
 };
 use crate::types::Offset;
 
@@ -137,7 +137,7 @@ pub(super) fn add_writer_early(local: &LocalLog, end: Offset) -> Result<()> {
     let dir = local.dir();
     let content = with_new_writer(local, &[end])?;
     // The directory is synced separately, so that only that error takes it offline.
-    let replaced = replace_file_unnamed(local.fs(), &dir.join(FILE), &content);
+    let replaced = replace_file_without_dir_sync(local.fs(), &dir.join(FILE), &content);
     // The file may have changed even after an error.
     local.forget_identity();
     replaced?;

@@ -664,10 +664,13 @@ impl Manager {
             let dir = log.dir();
             let position = self.groups.committed_offset(log, group)?;
             // The owner may have moved a consumer's log, and its group files with it.
-            if log.is_followed() && self.dirs.all().len() > 1 && !exists(self.context.fs(), &dir)? {
+            if log.has_read_only_manager()
+                && self.dirs.all().len() > 1
+                && !exists(self.context.fs(), &dir)?
+            {
                 log.refresh_at_end()?;
             }
-            if !log.is_followed() || log.dir() == dir {
+            if !log.has_read_only_manager() || log.dir() == dir {
                 return Ok(position);
             }
         }

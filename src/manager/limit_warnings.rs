@@ -16,7 +16,7 @@ use crate::types::{Offset, TimestampMs};
 #[derive(Debug)]
 pub(super) struct LimitWarnings {
     /// Whether this manager is responsible for the limits. A command does one job, and leaves the rest to the owner of the logs.
-    is_owners: bool,
+    runs_upkeep: bool,
     /// Whether the cleaner has completed a pass, or need not.
     has_cleaned: AtomicBool,
     /// The causes that were reported, with their topic.
@@ -28,7 +28,7 @@ impl LimitWarnings {
     pub(super) fn new(config: &Resolved, context: &Arc<Context>) -> Arc<Self> {
         let broker = &config.broker;
         Arc::new(Self {
-            is_owners: config.is_owners(),
+            runs_upkeep: config.runs_upkeep(),
             has_cleaned: AtomicBool::new(!broker.cleaner.enable || broker.dir_max_bytes.is_some()),
             reported: Mutex::default(),
             context: Arc::clone(context),
@@ -102,7 +102,7 @@ impl LimitWarnings {
     }
 
     fn reports(&self, log: &Log) -> bool {
-        self.is_owners && !log.config().rules.leaves_warnings_to_store
+        self.runs_upkeep && !log.config().rules.leaves_warnings_to_store
     }
 
     fn report(&self, log: &Log, obstacle: Obstacle) {

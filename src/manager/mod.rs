@@ -80,7 +80,7 @@ use dirs::Dirs;
 pub use dirs::MissingDir;
 pub(crate) use dirs::{
     ForeignCheckpoint, History, PresentLogs, ReplicaList, accept_missing_logs, check_restored,
-    check_topic_case, count_files, empty_mount_points, has_moved, introduce_siblings, missing_logs,
+    check_topic_case, count_files, empty_mount_points, has_moved, link_siblings, missing_logs,
     read_incomplete, read_stored_limit, recreate_lost_log, remove_tree,
 };
 #[doc(hidden)]
@@ -98,7 +98,7 @@ use limit_warnings::LimitWarnings;
 use on_roll::OnRoll;
 pub use opening::{DirOpening, LogOpening, OpenProgress};
 use reclaim::Reclaim;
-pub(crate) use reclaim::{TopicNeed, keeper_of};
+pub(crate) use reclaim::{TopicNeed, why_records_stay};
 use registry::Registry;
 use report::Report;
 use retention::Retention;
@@ -293,9 +293,9 @@ impl Manager {
         let limit_warnings = LimitWarnings::new(&options.config, &context);
         let dirs = Arc::new(dirs);
         let sweep = Sweep::new(&options.config, &context, &registry, &dirs);
-        let is_owners = options.config.is_owners();
+        let runs_upkeep = options.config.runs_upkeep();
         let lower = LowerParts {
-            on_roll: OnRoll::new(is_owners, &limit_warnings, &sweep, &cleaning, &context),
+            on_roll: OnRoll::new(runs_upkeep, &limit_warnings, &sweep, &cleaning, &context),
             context,
             registry,
             dirs,

@@ -37,7 +37,7 @@ pub(super) trait FreeSpace: Send + Sync {
 #[derive(Debug)]
 pub(super) struct OnRoll {
     /// Whether the manager runs retention without being asked to. A command does not.
-    is_owners: bool,
+    runs_upkeep: bool,
     /// The loaded logs whose configuration the program may be about to replace.
     unopened: Mutex<BTreeSet<TopicPartition>>,
     /// The logs whose retention is left to the background thread.
@@ -51,14 +51,14 @@ pub(super) struct OnRoll {
 
 impl OnRoll {
     pub(super) fn new(
-        is_owners: bool,
+        runs_upkeep: bool,
         limit_warnings: &Arc<LimitWarnings>,
         sweep: &Arc<Sweep>,
         cleaning: &Arc<Cleaning>,
         context: &Arc<Context>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            is_owners,
+            runs_upkeep,
             unopened: Mutex::default(),
             requested: Mutex::default(),
             reclaim: OnceLock::new(),
@@ -123,7 +123,7 @@ impl OnRoll {
             && (config.retention_bytes.is_some() || config.retention_ms.is_some());
         let segments = log.segments();
         let has_deleted_segment = segments.from_floor(log.start_offset()).len() < segments.len();
-        self.is_owners
+        self.runs_upkeep
             && config.retains_on_roll()
             && (has_limit || has_deleted_segment)
             && !self.is_unopened(log)

@@ -18,7 +18,7 @@ use crate::types::Offset;
 pub fn wait_for_owner<'l>(logs: impl IntoIterator<Item = &'l Arc<Log>>, timeout: Duration) {
     let bell = Arc::new(Bell::default());
     let heard = bell.listen();
-    if !logs.into_iter().any(|log| log.ring_on_change(&bell)) {
+    if !logs.into_iter().any(|log| log.wake_on_change(&bell)) {
         changes::sleep(&bell, heard, Deadline::within(timeout));
     }
 }
@@ -63,12 +63,12 @@ fn wait_until(log: &Log, mut watch: Watch, patience: &Patience<'_>) -> Result<Of
         patience,
         "the log did not reach the offset",
         |bell| {
-            log.ring_on_change(bell);
+            log.wake_on_change(bell);
             log.published().enlist(&watched, Arc::clone(bell) as _)
         },
         || {
             let found = log.published().check_watch(&mut watch)?;
-            if found.is_none() && log.is_followed() && !patience.is_none() {
+            if found.is_none() && log.has_read_only_manager() && !patience.is_none() {
                 if as_of == AsOf::Now || log.next_poll().has_passed() {
                     log.poll_owner(std::mem::replace(&mut as_of, AsOf::LastCheck))?;
                 }

@@ -268,7 +268,7 @@ impl<T: Tag> Shared<T> {
         let mut followed: Vec<_> = state
             .armed
             .values()
-            .filter(|armed| armed.log.is_followed())
+            .filter(|armed| armed.log.has_read_only_manager())
             .cloned()
             .collect();
         state.is_refreshing = !followed.is_empty();
@@ -278,7 +278,7 @@ impl<T: Tag> Shared<T> {
         followed.sort_by_key(|armed| Arc::as_ptr(&armed.log));
         for entries in followed.chunk_by(|a, b| Arc::ptr_eq(&a.log, &b.log)) {
             let log = &entries[0].log;
-            log.ring_on_change(&self.refresher);
+            log.wake_on_change(&self.refresher);
             let is_due = log.next_poll().left().is_some_and(|left| left < POLL_SLACK);
             let polled = if is_due {
                 log.poll_owner(AsOf::LastCheck)
@@ -320,7 +320,7 @@ impl<T: Tag> Shared<T> {
             if state.is_closed {
                 return Err(closed());
             }
-            if armed.log.is_followed() && !state.is_refreshing {
+            if armed.log.has_read_only_manager() && !state.is_refreshing {
                 let (shared, bell) = (Weak::clone(&armed.shared), Arc::clone(&self.refresher));
                 thread::spawn("klog-refresh", move || {
                     Self::keep_refreshing(&shared, &bell);
@@ -334,7 +334,7 @@ impl<T: Tag> Shared<T> {
                 self.set_timer(&mut state);
             }
         }
-        if armed.log.is_followed() {
+        if armed.log.has_read_only_manager() {
             self.refresher.ring();
         }
         // One that sleeps is to know of the new timeout.

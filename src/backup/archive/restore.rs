@@ -40,7 +40,7 @@ use crate::io::{
     replace_file,
 };
 use crate::log::Shutdown;
-use crate::manager::{BrokerView, StoredTopics, introduce_siblings, remove_tree};
+use crate::manager::{BrokerView, StoredTopics, link_siblings, remove_tree};
 use crate::segment::sync_if_exists;
 use crate::types::{Offset, TopicPartition};
 
@@ -140,7 +140,7 @@ impl Restore {
         let inventory = self.receiver.verified()?;
         if self.phase == Phase::Staging {
             self.complete_staged(inventory, config)?;
-            introduce_siblings(&*self.fs, &self.staged_dirs(), &self.dirs)?;
+            link_siblings(&*self.fs, &self.staged_dirs(), &self.dirs)?;
             self.phase = Phase::Moving;
             for dir in &self.dirs {
                 replace_file(&*self.fs, &inventory_file(dir), &inventory.write())?;

@@ -217,7 +217,7 @@ impl Log {
         // A fetch response may end inside a batch, and the follower fetches that batch again.
         if analysis.valid_bytes < bytes.len()
             && origin != Origin::Replication
-            && !config.rules.has_kafkas_calls
+            && !config.rules.has_kafka_semantics
         {
             let error = Error::corrupt(format!(
                 "the input ends inside the batch that starts at its byte {} of {size_bytes}; pass whole batches",

@@ -42,7 +42,9 @@ impl Log {
             _manifest: self.remover.freeze_manifest(),
         };
         // After a crash, the journal must not be replayed into segments that have been moved or deleted.
-        self.local.leave_journal(Offset::MAX).map(|()| frozen)
+        self.local
+            .release_from_journal(Offset::MAX)
+            .map(|()| frozen)
     }
 
     /// Waits for running changes, and makes every later call report that the log was deleted.
@@ -59,7 +61,7 @@ impl Frozen<'_> {
     /// Whether a replay of the log's batches could miss a producer, because records are deleted.
     pub(crate) fn may_have_deleted_producers(&self) -> bool {
         self.log.start_offset() > Offset::ZERO
-            && self.log.writer.lock_frozen().needs_first_snapshot()
+            && self.log.writer.lock_even_if_frozen().needs_first_snapshot()
     }
 
     /// Replaces the snapshots of the copy in `dir` by one at its `first_base`, with the producers whose batches are all below that. The
@@ -71,7 +73,7 @@ impl Frozen<'_> {
         first_base: Offset,
     ) -> Result<()> {
         let mut deleted = Vec::new();
-        for stored in self.log.writer.lock_frozen().producers().stored() {
+        for stored in self.log.writer.lock_even_if_frozen().producers().stored() {
             let entry = stored.entry();
             if (Offset::ZERO..first_base).contains(&entry.last_offset)
                 && entry.txn_first_offset.is_none()
@@ -90,7 +92,7 @@ impl Frozen<'_> {
     /// Durably writes the frozen log's leader epochs and producer state into `dir`, the directory of the copy. `end` is the copy's log
     /// end offset. The copy cannot rebuild this state from its batches, because the batches that it came from may have been deleted.
     pub fn write_state(&self, fs: &dyn FileSystem, dir: &Path, end: Offset) -> Result<()> {
-        let writer = self.log.writer.lock_frozen();
+        let writer = self.log.writer.lock_even_if_frozen();
         let epochs = epoch_checkpoint::write(writer.epochs().entries());
         replace_file(fs, &dir.join(epoch_checkpoint::FILE), &epochs)?;
         // The producer snapshot would be at the offset `end`. Loading uses one at the log start offset only for its producers.
@@ -107,8 +109,8 @@ impl Frozen<'_> {
     /// [`Self::write_state`] has already written these epochs, but loading drops an epoch that has no records yet. The log stays in use
     /// during a move, and must not lose such an epoch.
     pub fn restore_epochs(&self, copy: &Log) -> Result<()> {
-        let original_epochs = self.log.writer.lock_frozen().epochs().clone();
-        (copy.writer.lock_frozen()).change_epochs(|copy_epochs| {
+        let original_epochs = self.log.writer.lock_even_if_frozen().epochs().clone();
+        (copy.writer.lock_even_if_frozen()).change_epochs(|copy_epochs| {
             let has_changed = *copy_epochs != original_epochs;
             *copy_epochs = original_epochs;
             has_changed
@@ -127,13 +129,13 @@ impl Frozen<'_> {
         self.log.remover.forget_retired();
         self.log
             .writer
-            .lock_frozen()
-            .move_to(copy.writer.lock_frozen());
+            .lock_even_if_frozen()
+            .move_to(copy.writer.lock_even_if_frozen());
     }
 
     /// Makes every later call report that the log was deleted. Its files are not touched again.
     pub fn mark_deleted(&self) {
-        let mut writer = self.log.writer.lock_frozen();
+        let mut writer = self.log.writer.lock_even_if_frozen();
         self.log.local.mark_deleted();
         // A deleted log has no demand.
         writer.update_demand();
@@ -145,7 +147,7 @@ impl Frozen<'_> {
     /// The manager calls this if a move has failed and could not be undone. The next startup may then complete the move, and use the
     /// files in the target directory. Records that were appended to the old directory meanwhile would be lost.
     pub fn refuse_appends(&self, cause: Error) {
-        self.log.writer.lock_frozen().mark_broken(cause);
+        self.log.writer.lock_even_if_frozen().mark_broken(cause);
     }
 }
 

@@ -72,7 +72,7 @@ impl Log {
     }
 
     /// Whether the log belongs to a read-only manager.
-    pub(crate) fn is_followed(&self) -> bool {
+    pub(crate) fn has_read_only_manager(&self) -> bool {
         self.owner_dirs().is_some()
     }
 
@@ -97,7 +97,7 @@ impl Log {
         }
     }
 
-    /// Returns when a waiter on a read-only log must call [`Self::poll_owner`], unless [`Self::ring_on_change`] wakes it earlier.
+    /// Returns when a waiter on a read-only log must call [`Self::poll_owner`], unless [`Self::wake_on_change`] wakes it earlier.
     pub(crate) fn next_poll(&self) -> Deadline {
         self.refresher
             .as_ref()
@@ -106,9 +106,9 @@ impl Log {
 
     /// Signals `bell`, a waiter's wake-up signal, when the file system reports the owner's next change. Returns whether a reported change
     /// already awaits a refresh.
-    pub(crate) fn ring_on_change(&self, bell: &Arc<Bell>) -> bool {
+    pub(crate) fn wake_on_change(&self, bell: &Arc<Bell>) -> bool {
         self.refresher.as_ref().is_some_and(|refresher| {
-            refresher.ring_on_change(bell) && refresher.has_pending_change()
+            refresher.wake_on_change(bell) && refresher.has_pending_change()
         })
     }
 

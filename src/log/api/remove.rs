@@ -8,7 +8,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::io::{wall_offset_ms, wall_time};
 use crate::log::counters::retention_percent;
 use crate::log::dir::spill;
-use crate::log::{Deleted, Expired, Log, SegmentList, Shape};
+use crate::log::{Deleted, Expired, Log, SegmentList, TruncationCount};
 use crate::segment::{Segment, SegmentWriter};
 use crate::types::{Offset, TimestampMs};
 
@@ -71,7 +71,7 @@ impl Log {
 
     /// In Kafka -1 stands for the high watermark. Otherwise it is refused, because it is also what a group without a commit has.
     pub(crate) fn deletion_target(&self, before: Offset) -> Offset {
-        if before == Offset::NONE && self.config().rules.has_kafkas_calls {
+        if before == Offset::NONE && self.config().rules.has_kafka_semantics {
             return self.high_watermark();
         }
         before
@@ -151,11 +151,11 @@ impl Log {
         self.remover.remove_due(now)
     }
 
-    /// Returns the segments, and a token, the `Shape`, with which [`Self::replace_segments`] detects a truncation since this call.
+    /// Returns the segments, and the count with which [`Self::replace_segments`] detects a truncation since this call.
     #[must_use]
     #[doc(hidden)]
-    pub fn segments_and_shape(&self) -> (Arc<SegmentList>, Shape) {
-        self.remover.segments_and_shape()
+    pub fn segments_and_truncations(&self) -> (Arc<SegmentList>, TruncationCount) {
+        self.remover.segments_and_truncations()
     }
 
     /// Creates a `.cleaned` segment to pass to [`Self::replace_segments`]. If the process ends before that call, loading removes it.
@@ -171,16 +171,16 @@ impl Log {
     }
 
     /// Replaces `old` segments with `new` ones, which are complete and synced. Fails with CLEAN_ABORTED, changing nothing, if the log was
-    /// truncated since `shape` or an old segment was deleted. After a failure halfway, the swap is finished when the log is next changed or
+    /// truncated since `truncations` or an old segment was deleted. After a failure halfway, the swap is finished when the log is next changed or
     /// loaded.
     #[doc(hidden)]
     pub fn replace_segments(
         &self,
         new: &[Arc<Segment>],
         old: &[Arc<Segment>],
-        shape: Shape,
+        truncations: TruncationCount,
     ) -> Result<()> {
-        self.remover.replace_segments(new, old, shape)?;
+        self.remover.replace_segments(new, old, truncations)?;
         if self.accounts_for_space() {
             // The space reserved for compaction fits only one group of segments, so the old files are removed at once: at the time
             // `i64::MAX` all are due. A failed removal stays queued.
@@ -195,8 +195,12 @@ impl Log {
     }
 
     /// As [`Self::replace_segments`], for segments that stay in place.
-    pub(crate) fn keep_segments(&self, kept: &[Arc<Segment>], shape: Shape) -> Result<()> {
-        self.remover.keep_segments(kept, shape)
+    pub(crate) fn keep_segments(
+        &self,
+        kept: &[Arc<Segment>],
+        truncations: TruncationCount,
+    ) -> Result<()> {
+        self.remover.keep_segments(kept, truncations)
     }
 
     /// Whether the directory has a size limit, or is on the disk of a store.

@@ -655,7 +655,7 @@ impl Cursor {
         }
         // This call's records may point into the decompressed bytes of earlier batches, so those must be kept.
         self.decoder
-            .begin_behind(&batch)
+            .begin_keeping_buffer(&batch)
             .map_err(|e| self.add_location(e.at_offset(header.base_offset), start))?;
         Ok(Some(CurrentBatch {
             start,
@@ -677,8 +677,8 @@ fn decode_fast(
     decoded: &mut Vec<DecodedRecord>,
 ) {
     // Both calls stop at a record with an uncommon encoding, and before the batch's last record.
-    decoder.skip_usual(batch, skip_below);
-    decoder.give_usual(batch, max, |parts| {
+    decoder.skip_on_fast_path(batch, skip_below);
+    decoder.next_on_fast_path(batch, max, |parts| {
         if parts.offset >= skip_below {
             decoded.push(DecodedRecord { parts, batch_index });
         }

@@ -12,7 +12,7 @@ use super::DirHealth;
 use crate::error::{ErrorKind, Result};
 use crate::format::checkpoint::{self, Offsets};
 use crate::io::sync::Mutex;
-use crate::io::{FileSystem, read_file, replace_file, replace_file_unnamed};
+use crate::io::{FileSystem, read_file, replace_file, replace_file_without_dir_sync};
 use crate::types::{Offset, TopicPartition};
 
 /// When a checkpoint file is written.
@@ -179,7 +179,7 @@ impl DirHealth {
         state.stored.insert(name, OnDisk::Unknown);
         // A shutdown syncs the directory once for all files.
         let replace = if urgency == Urgency::AtClose {
-            replace_file_unnamed
+            replace_file_without_dir_sync
         } else {
             replace_file
         };

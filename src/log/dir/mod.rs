@@ -144,7 +144,7 @@ pub struct DirHealth {
 
 /// The sequence number of a new partition directory whose entry in the log directory is not synced yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NewName(u64);
+pub struct NewDirEntry(u64);
 
 /// Numbers the creations and removals of partition directories, so that one sync of the log directory can cover several. A *name* is the
 /// entry of a partition directory in the log directory.
@@ -232,12 +232,12 @@ impl DirHealth {
 
     /// Records a new partition directory. [`Self::sync_name`] makes its entry durable.
     #[must_use]
-    pub(crate) fn name_made(&self) -> NewName {
-        NewName(self.names.last_change.fetch_add(1, Ordering::SeqCst) + 1)
+    pub(crate) fn entry_created(&self) -> NewDirEntry {
+        NewDirEntry(self.names.last_change.fetch_add(1, Ordering::SeqCst) + 1)
     }
 
     /// Makes an entry and all earlier ones durable, so logs that were created together share one sync.
-    pub(crate) fn sync_name(&self, fs: &dyn FileSystem, name: NewName) -> Result<()> {
+    pub(crate) fn sync_name(&self, fs: &dyn FileSystem, name: NewDirEntry) -> Result<()> {
         let mut durable = self.names.durable.lock();
         if *durable >= name.0 {
             return Ok(());
@@ -252,16 +252,16 @@ impl DirHealth {
     }
 
     /// Records that a partition directory was removed or renamed. [`Self::sync_removed_names`] makes that durable.
-    pub(crate) fn name_removed(&self) {
+    pub(crate) fn entry_removed(&self) {
         self.names
             .removed
-            .fetch_max(self.name_made().0, Ordering::SeqCst);
+            .fetch_max(self.entry_created().0, Ordering::SeqCst);
     }
 
     pub(crate) fn sync_removed_names(&self, fs: &dyn FileSystem) -> Result<()> {
         match self.names.removed.load(Ordering::SeqCst) {
             0 => Ok(()),
-            removed => self.sync_name(fs, NewName(removed)),
+            removed => self.sync_name(fs, NewDirEntry(removed)),
         }
     }
 
@@ -403,7 +403,7 @@ mod tests {
         let dir = Path::new("/d");
         fs.create_dir(dir).unwrap();
         let health = DirHealth::new(dir.to_path_buf());
-        let (first, second) = (health.name_made(), health.name_made());
+        let (first, second) = (health.entry_created(), health.entry_created());
         // Without a file descriptor the sync does not start, so the directory stays online.
         fs.inject(Fault::once(OpKind::SyncDir, "/d", libc::EMFILE));
         let refused = health.sync_name(&fs, first).unwrap_err();

@@ -291,7 +291,13 @@ impl Flusher {
         let is_synced = self.has_durable_dir.load(Ordering::SeqCst)
             || self.has_synced_inherited_dir.load(Ordering::SeqCst);
         // `lock` could deadlock: a move that has frozen the log may be waiting for the caller.
-        if !is_synced && self.writer.lock_frozen().sync_state().is_inherited() {
+        if !is_synced
+            && self
+                .writer
+                .lock_even_if_frozen()
+                .sync_state()
+                .is_inherited()
+        {
             self.local.check_has_dir()?;
             self.local.sync_dir().map_err(|e| self.record_failure(e))?;
             self.has_synced_inherited_dir.store(true, Ordering::SeqCst);

@@ -15,7 +15,7 @@ use crate::format::names::SegmentFileKind;
 use crate::io::FileSystem;
 use crate::log::salvage::Salvage;
 use crate::log::segments::with_limits;
-use crate::log::verdict::{CURES, Damage, Policy, Verdict};
+use crate::log::verdict::{Damage, Policy, REMEDIES, Verdict};
 use crate::log::{Custody, FindingKind, LoadNotes, Shutdown, read_writer_history};
 use crate::segment::{Consumer, Corruption, Segment};
 use crate::types::Offset;
@@ -75,7 +75,7 @@ impl Loader<'_> {
             // A read-only log removes nothing, and its reads report the range.
             _ if self.rules.custody.is_read_only()
                 && (policy != Policy::Fail || self.rules.reads_past_corruption) => {}
-            Verdict::Fail => return Err(lost.error(&path).advising(CURES).into()),
+            Verdict::Fail => return Err(lost.error(&path).advising(REMEDIES).into()),
             Verdict::Salvage => {
                 let restart = Restart::Salvage { is_flushed };
                 return Err(Interrupt::Restart(restart, lost.error(&path)));

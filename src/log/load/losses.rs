@@ -16,7 +16,7 @@ use crate::format::meta_properties;
 use crate::format::names::{DirKind, FileState, SegmentFile, classify_dir};
 use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed};
 use crate::log::manifest_file::{self, Evidence};
-use crate::log::verdict::{CURES, Damage, Policy, Verdict};
+use crate::log::verdict::{Damage, Policy, REMEDIES, Verdict};
 use crate::log::{FindingKind, Shutdown, read_writer_history};
 use crate::segment::remove_files;
 use crate::types::Offset;
@@ -159,13 +159,13 @@ fn apply_verdict(source: Source<'_>, damage: Damage, from: Offset, text: &str) -
         _ if source.rules.is_spared => {
             return Err(error(ErrorKind::Cancelled, super::SPARED_ADVICE).into());
         }
-        Verdict::Fail => return Err(error(ErrorKind::CorruptState, CURES).into()),
+        Verdict::Fail => return Err(error(ErrorKind::CorruptState, REMEDIES).into()),
         // A reader has accepted the loss for itself, and changes no file.
         _ if source.rules.custody.is_read_only() => return Ok(()),
         Verdict::Salvage => Restart::Salvage { is_flushed: true },
         Verdict::Truncate => Restart::Refetch(from),
     };
-    let error = error(ErrorKind::CorruptState, CURES);
+    let error = error(ErrorKind::CorruptState, REMEDIES);
     Err(Interrupt::Restart(restart, error))
 }
 

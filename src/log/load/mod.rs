@@ -58,7 +58,7 @@ pub(crate) use quarantine::copy_quarantine;
 pub use threads::SpareThreads;
 
 use super::corruption_rules::{CorruptionRules, Custody};
-use super::dir::NewName;
+use super::dir::NewDirEntry;
 use super::epoch_file::{EpochFile, EpochFileState};
 use super::producer_log::{Durability, ProducerLog, RebuildRange, Shutdown};
 use super::report::{FindingKind, LoadNotes};
@@ -110,7 +110,7 @@ pub struct LoadOptions {
     /// Threads that may help to recover segments.
     pub spare_threads: Arc<SpareThreads>,
     /// Present if the partition directory was just created. Its directory entries then need not be durable before the first flush.
-    pub new_name: Option<NewName>,
+    pub new_name: Option<NewDirEntry>,
     /// Whether the log can fetch lost records again, from its leader.
     pub is_replica: bool,
 }

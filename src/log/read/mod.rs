@@ -83,7 +83,7 @@ impl Reader {
                 found.aborted_upto = upto;
                 true
             }
-            Isolation::Decided => has_txns && !self.local.config().rules.has_kafkas_calls,
+            Isolation::Decided => has_txns && !self.local.config().rules.has_kafka_semantics,
             Isolation::LogEnd | Isolation::HighWatermark => false,
         };
         if lists_aborted && let Some(aborted) = aborted {

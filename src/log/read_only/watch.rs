@@ -123,11 +123,11 @@ impl Refresher {
     }
 
     /// Signals `bell`, on which a reader waits, at the next reported change. Returns false if the log is not watched.
-    pub(crate) fn ring_on_change(&self, bell: &Arc<Bell>) -> bool {
+    pub(crate) fn wake_on_change(&self, bell: &Arc<Bell>) -> bool {
         self.skip_watch_delay();
         let watch = self.versions(AsOf::LastCheck).and_then(|_| self.watch());
         let Some(watch) = watch else { return false };
-        watch.ring_on_change(bell);
+        watch.wake_on_change(bell);
         true
     }
 

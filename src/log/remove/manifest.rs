@@ -15,7 +15,9 @@ use super::Remover;
 use crate::error::Result;
 use crate::format::manifest::{FILE, Manifest};
 use crate::io::sync::{Mutex, MutexGuard};
-use crate::io::{Request, remove_file_if_exists, replace_file_loosely, replace_file_unnamed};
+use crate::io::{
+    Request, remove_file_if_exists, replace_file_unsynced, replace_file_without_dir_sync,
+};
 use crate::log::manifest_file;
 use crate::types::Offset;
 
@@ -210,9 +212,9 @@ impl Remover {
         remove_file_if_exists(fs, &dir.join(format!("{FILE}.tmp")))?;
         // If segments were found missing, the file (but not its directory) is synced, so that power loss cannot erase that record.
         let replace = if manifest.lost.is_empty() {
-            replace_file_loosely
+            replace_file_unsynced
         } else {
-            replace_file_unnamed
+            replace_file_without_dir_sync
         };
         replace(fs, &dir.join(FILE), &manifest.write()).map(|()| true)
     }

@@ -27,7 +27,7 @@ use crate::io::sync::Mutex;
 use crate::segment::Segment;
 use crate::types::{Offset, TimestampMs};
 
-pub use replace::Shape;
+pub use replace::TruncationCount;
 pub use retention::{Deleted, Expired, RetentionInput, SegmentAge, expired_segments};
 
 /// Deletes segments, and keeps the queue of `.deleted` files that await removal.

@@ -26,7 +26,7 @@ use crate::types::Offset;
 /// The log's truncation counter at the time when the cleaner listed the segments. A swap fails if it has changed, because the new
 /// segments could bring back truncated records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shape(u64);
+pub struct TruncationCount(u64);
 
 /// New segments, and the old ones that they replace.
 #[derive(Debug)]
@@ -39,11 +39,11 @@ pub(super) struct Swap {
 
 impl Remover {
     /// Returns the segments and the truncation counter, as of one moment.
-    pub(crate) fn segments_and_shape(&self) -> (Arc<SegmentList>, Shape) {
+    pub(crate) fn segments_and_truncations(&self) -> (Arc<SegmentList>, TruncationCount) {
         let _writer = self.writer.lock();
         (
             self.published.segments(),
-            Shape(self.published.truncations()),
+            TruncationCount(self.published.truncations()),
         )
     }
 
@@ -85,17 +85,18 @@ impl Remover {
         &self,
         new: &[Arc<Segment>],
         old: &[Arc<Segment>],
-        shape: Shape,
+        truncations: TruncationCount,
     ) -> Result<()> {
         // Both guards are held until the swap ends. If the preparation fails, the new files are discarded.
-        let (_flush, _unlisted, swap) = self.prepare_swap(new, old, shape).inspect_err(|_| {
-            for segment in new {
-                if self.local.check_open().is_ok() {
-                    // If this fails too, the next swap or startup removes the files.
-                    let _ = self.discard_cleaned(segment.base_offset());
+        let (_flush, _unlisted, swap) =
+            self.prepare_swap(new, old, truncations).inspect_err(|_| {
+                for segment in new {
+                    if self.local.check_open().is_ok() {
+                        // If this fails too, the next swap or startup removes the files.
+                        let _ = self.discard_cleaned(segment.base_offset());
+                    }
                 }
-            }
-        })?;
+            })?;
         if let Err(error) = self.rename_to_swap(new) {
             // If the undo fails too, it is repeated before the log's next change. Its error is dropped, because the first one is the cause.
             let _ = self.undo_swap(swap);
@@ -106,9 +107,13 @@ impl Remover {
 
     /// As [`Self::replace_segments`], for segments that need no change. They are about to count as clean, so they must be durable and
     /// still in the log.
-    pub(crate) fn keep_segments(&self, kept: &[Arc<Segment>], shape: Shape) -> Result<()> {
+    pub(crate) fn keep_segments(
+        &self,
+        kept: &[Arc<Segment>],
+        truncations: TruncationCount,
+    ) -> Result<()> {
         let (_flush, writer) = self.lock_for_deletion(Offset::ZERO)?;
-        self.check_replaceable(&writer, kept, shape)
+        self.check_replaceable(&writer, kept, truncations)
     }
 
     /// Takes the flush lock, and runs the checks and preparations before step 1. A failure here leaves the log's segments unchanged.
@@ -116,7 +121,7 @@ impl Remover {
         &self,
         new: &[Arc<Segment>],
         old: &[Arc<Segment>],
-        shape: Shape,
+        truncations: TruncationCount,
     ) -> Result<(FlushGuard<'_>, Unlisted<'_>, Swap)> {
         // This first `unlist` does the syncs before any lock is taken, so that appends do not wait for them.
         let is_deleted = |base| old.iter().any(|segment| segment.base_offset() == base);
@@ -124,11 +129,11 @@ impl Remover {
         // The flush lock excludes truncation, retention and moves. Appends only touch later segments, so the append lock is released after
         // the check. `Offset::ZERO` means that segments which roll during this call need no sync: the swap does not replace them.
         let (flush, writer) = self.lock_for_deletion(Offset::ZERO)?;
-        self.check_replaceable(&writer, old, shape)?;
+        self.check_replaceable(&writer, old, truncations)?;
         let active = writer.active().base_offset();
         drop(writer);
         // A replay of the journal writes batches to their old file positions, which would corrupt a new segment.
-        self.local.leave_journal(active)?;
+        self.local.release_from_journal(active)?;
         // The second call of `unlist`, under the flush lock, is the one that the swap relies on.
         let unlisted = self.unlist(&is_deleted)?;
         let failed = |e| self.local.record_error(e);
@@ -152,12 +157,12 @@ impl Remover {
         Ok((flush, unlisted, Swap { new, old, end }))
     }
 
-    /// Fails with CLEAN_ABORTED if the log was truncated since `shape`, or an `old` segment is no longer one of its closed segments.
+    /// Fails with CLEAN_ABORTED if the log was truncated since `truncations`, or an `old` segment is no longer one of its closed segments.
     fn check_replaceable(
         &self,
         writer: &WriterGuard<'_>,
         old: &[Arc<Segment>],
-        shape: Shape,
+        truncations: TruncationCount,
     ) -> Result<()> {
         let list = self.published.segments();
         let active = writer.active().base_offset();
@@ -167,7 +172,7 @@ impl Remover {
                     .floor(segment.base_offset())
                     .is_some_and(|known| Arc::ptr_eq(known, segment))
         };
-        if self.published.truncations() == shape.0 && old.iter().all(is_listed) {
+        if self.published.truncations() == truncations.0 && old.iter().all(is_listed) {
             return Ok(());
         }
         let text = format!(

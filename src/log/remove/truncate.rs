@@ -146,7 +146,7 @@ impl Remover {
         let writer = self.writer.lock();
         writer.check_writable()?;
         // A replay of the journal could restore truncated records.
-        self.local.leave_journal(Offset::MAX)?;
+        self.local.release_from_journal(Offset::MAX)?;
         Ok((flush, writer))
     }
 

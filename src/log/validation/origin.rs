@@ -19,7 +19,7 @@ pub enum Origin {
 
 impl Origin {
     /// Whether the batches already have their offsets, which must then increase.
-    pub(super) const fn brings_offsets(self) -> bool {
+    pub(super) const fn has_assigned_offsets(self) -> bool {
         matches!(self, Self::Replication | Self::RaftLeader)
     }
 }

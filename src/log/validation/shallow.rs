@@ -84,7 +84,7 @@ pub(in crate::log) fn analyze(
         let is_rising = found.last_offset < header.last_offset;
         check(batch, &header, origin, leader_epoch, max_message_bytes)?;
         let codec = header.attributes.codec()?;
-        if !is_rising && origin.brings_offsets() {
+        if !is_rising && origin.has_assigned_offsets() {
             return Err(out_of_order(&header, found.last_offset));
         }
         found.add(range, header, codec);
@@ -126,7 +126,7 @@ fn check(
     // A corrupt batch of magic 2 may be shorter than a header. Its last offset may then come from the zeros that `parse` has added, so
     // that offset is not checked.
     let is_whole = !header.is_v2() || batch.len() >= HEADER_BYTES;
-    if origin.brings_offsets() && is_whole && header.last_offset < header.base_offset {
+    if origin.has_assigned_offsets() && is_whole && header.last_offset < header.base_offset {
         return Err(Error::corrupt(format!(
             "a batch has the base offset {} and the last offset {}",
             header.base_offset, header.last_offset

@@ -73,7 +73,7 @@ impl WriterGuard<'_> {
             // new entry (`log/redo.rs`).
             //
             // So the earlier entries are made obsolete, and a replay starts with the new one.
-            self.local.leave_journal(Offset::MAX)?;
+            self.local.release_from_journal(Offset::MAX)?;
             self.state.sync.set_stray_snapshot(false);
         }
         // An atomic write is durable when it returns, so it is prepared like a synced append.

@@ -195,8 +195,8 @@ impl Writer {
             thawed: Condvar::default(),
             is_suspended: AtomicBool::new(false),
         };
-        // The log is not frozen. `lock_frozen` is the way to take the lock without the check of the lock order.
-        let mut guard = writer.lock_frozen();
+        // The log is not frozen. `lock_even_if_frozen` is the way to take the lock without the check of the lock order.
+        let mut guard = writer.lock_even_if_frozen();
         guard.publish();
         guard.update_demand();
         guard.state.at_load = is_durable.then(|| StateAtLoad::of(&guard));
@@ -229,7 +229,7 @@ impl Writer {
 
     /// Takes the append lock even if the log is frozen, as the thread that froze it must. The lock order is not checked, because a
     /// move locks two logs.
-    pub(super) fn lock_frozen(&self) -> WriterGuard<'_> {
+    pub(super) fn lock_even_if_frozen(&self) -> WriterGuard<'_> {
         self.guard(self.state.lock(), None)
     }
 
@@ -356,7 +356,7 @@ impl WriterGuard<'_> {
             first_unstable = partly_deleted.first_unstable(self.producers());
         }
         let mut first_undecided = None;
-        if first_unstable.is_some() && !self.local.config().rules.has_kafkas_calls {
+        if first_unstable.is_some() && !self.local.config().rules.has_kafka_semantics {
             first_undecided = self.first_open_txn().map(|(offset, _)| offset);
         }
         let watermarks = Watermarks {

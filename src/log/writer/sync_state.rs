@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::io::File;
-use crate::log::dir::NewName;
+use crate::log::dir::NewDirEntry;
 use crate::log::load::LoadedFiles;
 use crate::segment::Segment;
 use crate::types::Offset;
@@ -57,10 +57,10 @@ enum DirEntrySync {
     /// unsynced. They are synced before the first change.
     Inherited,
     /// The log is new. Its first flush syncs the partition directory and all entries in it. Until then, power loss may remove the log.
-    /// [`NewName`] is the token with which that flush syncs the partition directory's own entry.
-    NewLog(NewName),
+    /// [`NewDirEntry`] is the token with which that flush syncs the partition directory's own entry.
+    NewLog(NewDirEntry),
     /// The first flush of a new log is running. A file that is replaced from now on may be too late for that flush.
-    SyncingNewLog(NewName),
+    SyncingNewLog(NewDirEntry),
 }
 
 /// The progress of a synchronous roll.
@@ -100,7 +100,7 @@ pub(crate) struct EntrySync(DirEntrySync);
 
 impl EntrySync {
     /// If the log is new, returns the token with which to sync the partition directory's own entry in the log directory.
-    pub(crate) fn new_name(self) -> Option<NewName> {
+    pub(crate) fn new_name(self) -> Option<NewDirEntry> {
         match self.0 {
             DirEntrySync::NewLog(name) | DirEntrySync::SyncingNewLog(name) => Some(name),
             DirEntrySync::NoSyncDue | DirEntrySync::NewSegment | DirEntrySync::Inherited => None,
@@ -115,7 +115,7 @@ impl EntrySync {
 
 impl SyncState {
     /// `new_name` is present if the log was just created.
-    pub(super) fn new(new_name: Option<NewName>, files: LoadedFiles) -> Self {
+    pub(super) fn new(new_name: Option<NewDirEntry>, files: LoadedFiles) -> Self {
         Self {
             entries: match (new_name, files) {
                 (Some(name), _) => DirEntrySync::NewLog(name),

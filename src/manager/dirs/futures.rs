@@ -178,7 +178,7 @@ impl Dirs {
         let stray = dir.path().join(name);
         let fs = dir.context.fs();
         fs.rename(path, &stray).map_err(|e| dir.record_error(e))?;
-        dir.health().name_removed();
+        dir.health().entry_removed();
         if let Some(future) = future {
             future.mark_deleted();
             self.registry.remove_future(partition);
@@ -205,7 +205,7 @@ impl Dirs {
         let removed = delete_path(dir.path(), partition)?;
         let fs = dir.context.fs();
         fs.rename(path, &removed).map_err(|e| dir.record_error(e))?;
-        dir.health().name_removed();
+        dir.health().entry_removed();
         let synced = match dir.health().sync_removed_names(fs) {
             // The copy has been renamed, so the caller must forget it even if the sync has to wait.
             Err(e) if e.kind() != ErrorKind::NoFiles => return Err(dir.record_error(e)),

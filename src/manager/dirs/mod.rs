@@ -60,7 +60,7 @@ pub(crate) use open::{check_restored, count_files, read_incomplete};
 pub(super) use open::{ensure_any_online, open_dirs};
 pub(crate) use replica_list::ReplicaList;
 pub use siblings::{check_all_named, check_mounted};
-pub(crate) use siblings::{empty_mount_points, introduce_siblings};
+pub(crate) use siblings::{empty_mount_points, link_siblings};
 
 /// Name of the file that holds a directory's lock.
 const LOCK_FILE: &str = ".lock";

@@ -161,8 +161,8 @@ fn open_spaces(
             }
         }
         let volume = context.disk().volume(&dir.path);
-        let is_stores = options.config.broker.is_stores();
-        let rules = match dir_rules(&*options.fs, &dir.path, is_stores) {
+        let is_run_by_store = options.config.broker.is_run_by_store();
+        let rules = match dir_rules(&*options.fs, &dir.path, is_run_by_store) {
             Ok(rules) => rules,
             Err(e) => {
                 dir.fail(e, report);
@@ -193,7 +193,7 @@ fn open_spaces(
         match space.open(context.disk(), space_options, is_stored_by_klog) {
             Err(e) if e.kind() == ErrorKind::InvalidConfig => return Err(e),
             Err(e) => dir.fail(e, report),
-            Ok(()) if options.config.broker.stores_limit && !is_stores => {
+            Ok(()) if options.config.broker.stores_limit && !is_run_by_store => {
                 store_stated_limit(dir, given, context, report);
             }
             Ok(()) => {}

@@ -156,7 +156,7 @@ pub(super) fn store_siblings(
 
 /// Makes siblings of the directories that a copy or a restore has `filled`, unless they are a broker's or have siblings already. Their files
 /// will be opened at `paths`.
-pub(crate) fn introduce_siblings(
+pub(crate) fn link_siblings(
     fs: &dyn FileSystem,
     filled: &[PathBuf],
     paths: &[PathBuf],

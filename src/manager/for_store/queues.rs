@@ -267,7 +267,7 @@ impl Queues {
             log.roll_for_upkeep()?;
         }
         log.flush()?;
-        let (segments, shape) = log.segments_and_shape();
+        let (segments, truncations) = log.segments_and_truncations();
         let all = segments.as_slice();
         let at = all.binary_search_by_key(&chosen.base, |segment| segment.base_offset());
         let Some((at, next)) = at.ok().and_then(|at| Some((at, all.get(at + 1)?))) else {
@@ -297,7 +297,7 @@ impl Queues {
         };
         let bytes = run.iter().map(|segment| segment.size_bytes()).sum();
         let written = log.rewriting(bytes, || {
-            QueueCleaner::new(log, &needed).rewrite(run, end, shape, confirm)
+            QueueCleaner::new(log, &needed).rewrite(run, end, truncations, confirm)
         })?;
         log.remove_due(TimestampMs(i64::MAX))?;
         Ok(written < bytes)

@@ -7,13 +7,13 @@ use crate::error::Result;
 use crate::format::store_file::FILE;
 use crate::io::{FileSystem, exists};
 
-/// The rules of a log directory. `is_stores` says that a store opens it, which needs its rules before it has written `klog.store`.
+/// The rules of a log directory. `is_run_by_store` says that a store opens it, which needs its rules before it has written `klog.store`.
 pub(in crate::manager) fn dir_rules(
     fs: &dyn FileSystem,
     dir: &Path,
-    is_stores: bool,
+    is_run_by_store: bool,
 ) -> Result<DirRules> {
-    if exists(fs, &dir.join(FILE))? || is_stores {
+    if exists(fs, &dir.join(FILE))? || is_run_by_store {
         return Ok(DirRules::STORE);
     }
     Ok(DirRules::default())

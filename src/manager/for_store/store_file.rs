@@ -7,7 +7,8 @@ use crate::error::Result;
 use crate::format::store_file::{FILE, Identity, StoreFile};
 use crate::io::sync::Mutex;
 use crate::io::{
-    FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed, replace_file, replace_file_unnamed,
+    FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed, replace_file,
+    replace_file_without_dir_sync,
 };
 use crate::log::{DirHealth, Log};
 use crate::manager::context::Context;
@@ -59,7 +60,8 @@ impl StoreFiles {
         let path = dir.join(FILE);
         if max_bytes.is_none() && registry.logs().is_empty() && !exists(context.fs(), &path)? {
             // Without a limit or a log, the file has nothing to protect yet. The first flush of any log syncs this directory.
-            return context.essential(|| replace_file_unnamed(context.fs(), &path, &file.write()));
+            return context
+                .essential(|| replace_file_without_dir_sync(context.fs(), &path, &file.write()));
         }
         write_store_file(context, dir, &file)
     }

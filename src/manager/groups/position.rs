@@ -79,7 +79,8 @@ impl<'l> ConsumedLog<'l> {
             fitting
         };
         // The commits of a read-only manager may be newer than its last refresh of the log.
-        let is_corrected = fitting < committed || position < committed && !log.is_followed();
+        let is_corrected =
+            fitting < committed || position < committed && !log.has_read_only_manager();
         if is_corrected && !entry.is_reported.replace(true) {
             let why = match valid {
                 None => {

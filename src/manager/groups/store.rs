@@ -132,13 +132,13 @@ impl Consumers for Store {
     fn durable_position(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
         let mut state = self.lock();
         if let Some((position, _)) = state.file_position(log, group)? {
-            if !log.is_followed() {
+            if !log.has_read_only_manager() {
                 state.files.sync(log, group)?;
             }
             return Ok(position);
         }
         let position = state.logged_position(log, group)?;
-        if position.is_some() && !log.is_followed() {
+        if position.is_some() && !log.has_read_only_manager() {
             let (offsets, _) = state.shard_of(group)?;
             drop(state);
             offsets.essential(|| offsets.flush())?;

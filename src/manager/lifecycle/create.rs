@@ -237,7 +237,7 @@ impl Lifecycle {
             // Nothing is known about the files in a directory that appeared after startup, so they are recovered (manager.md 3.4).
             let entries = fs.list(path)?;
             if entries.iter().all(|entry| group_file::is_own(&entry.name)) {
-                load.new_name = Some(dir.health().name_made());
+                load.new_name = Some(dir.health().entry_created());
                 load.shutdown = Shutdown::Clean;
             } else {
                 dir.sync()?;
@@ -294,7 +294,7 @@ impl Lifecycle {
             fs.rename(path, &marked)?;
             self.dirs.deletions().schedule(dir, marked, Weak::new());
         }
-        dir.health().name_removed();
+        dir.health().entry_removed();
         Ok(())
     }
 

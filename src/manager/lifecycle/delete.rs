@@ -104,7 +104,7 @@ impl Lifecycle {
         self.forget(partition);
         dir.unserved().add(partition);
         if is_renamed {
-            dir.health().name_removed();
+            dir.health().entry_removed();
             let log = Arc::downgrade(log);
             self.dirs.deletions().schedule(dir, path, log);
             let synced = dir.health().sync_removed_names(self.context.fs());

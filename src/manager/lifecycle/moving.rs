@@ -38,7 +38,7 @@ fn undo_rename(dir: &LogDir, partition: &TopicPartition, path: &Path, future: &P
     match dir.rename(path, future) {
         Err(e) if !e.is_not_found() => {
             dir.unserved().add(partition);
-            dir.health().name_removed();
+            dir.health().entry_removed();
             Err(dir.record_error(e))
         }
         _ => Ok(()),
@@ -371,7 +371,7 @@ impl Lifecycle {
         let failed = |e| from.record_error(e);
         // The log has moved, so each step runs even if an earlier one fails.
         let deletions = self.dirs.deletions();
-        from.health().name_removed();
+        from.health().entry_removed();
         deletions.schedule(from, removed.to_owned(), Weak::new());
         let cleared = (from.health().sync_removed_names(fs))
             .inspect(|()| from.unserved().remove(partition))

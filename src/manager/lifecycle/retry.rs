@@ -169,7 +169,7 @@ impl Lifecycle {
                     .add_failed(partition, Role::Current, &place, e.clone());
                 drop(home.health().fail(stuck));
             }
-            home.health().name_removed();
+            home.health().entry_removed();
         })?;
         home.keep_checkpointing(&log);
         self.registry.remove_future(partition);

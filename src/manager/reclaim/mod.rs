@@ -47,7 +47,7 @@ use plan::{Plan, Step, Steps};
 use state::{Keeper, LogState, State};
 pub(super) use steps::remove_below;
 use survey::Survey;
-pub(crate) use survey::keeper_of;
+pub(crate) use survey::why_records_stay;
 
 /// A step changes nothing if its log has changed since the survey. After this many, a call leaves the log alone.
 const NOOP_STEPS_MAX: u32 = 3;

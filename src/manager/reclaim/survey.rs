@@ -235,7 +235,7 @@ impl<'a> Survey<'a> {
 }
 
 /// Why a log's records would stay at the limit, as far as its files show that.
-pub(crate) fn keeper_of(log: &Log, broker: &BrokerConfig) -> Result<String> {
+pub(crate) fn why_records_stay(log: &Log, broker: &BrokerConfig) -> Result<String> {
     let mut survey = Survey::new(log, Availability::Free);
     if let Some(why) = survey.config.forbids_deletion() {
         survey.state.keeper = Keeper::Failure(why.to_string());

@@ -25,7 +25,7 @@ pub(in crate::manager) enum PartialBatch {
 impl PartialBatch {
     /// A replica can fetch the earlier records of the batch again. Any other log would lose them.
     pub(in crate::manager) fn default_for(log: &Log) -> Self {
-        if log.is_watermark_manual() || log.config().rules.has_kafkas_calls {
+        if log.is_watermark_manual() || log.config().rules.has_kafka_semantics {
             Self::Remove
         } else {
             Self::Refuse

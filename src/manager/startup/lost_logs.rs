@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::planning::Plan;
 use crate::config::OnCorruption;
 use crate::error::{Error, ErrorKind, Result};
-use crate::log::verdict::{CURES, Damage, Policy, Verdict};
+use crate::log::verdict::{Damage, Policy, REMEDIES, Verdict};
 use crate::log::{CorruptionRules, Custody, FindingKind};
 use crate::manager::dirs::{LogDir, accept_missing_logs, recreate_lost_log};
 use crate::manager::report::Report;
@@ -88,7 +88,7 @@ impl Plan<'_> {
                 } else {
                     ErrorKind::CorruptState
                 };
-                let error = Error::new(kind, format!("{text}; {CURES}")).in_file(&path);
+                let error = Error::new(kind, format!("{text}; {REMEDIES}")).in_file(&path);
                 failed.push(FailedLog {
                     error: error.in_partition(partition.partition),
                     partition,

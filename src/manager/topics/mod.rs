@@ -151,7 +151,7 @@ impl Topics {
         let config = self.config();
         let stores_them = self.context.access() == Access::Own
             && config.purpose() == Purpose::Program
-            && !config.broker.is_stores()
+            && !config.broker.is_run_by_store()
             && topic != OFFSETS_TOPIC;
         stores_them.then(|| config.topic_defaults.for_commands())
     }
@@ -234,7 +234,7 @@ impl Topics {
         if let Some(text) = log.loss_at_load()
             && !rules.follows_kafka
             && !rules.leaves_warnings_to_store
-            && self.config().is_owners()
+            && self.config().runs_upkeep()
         {
             self.context.emit(EventKind::Recovered, |event| Event {
                 partition: Some(log.partition().clone()),

@@ -79,7 +79,7 @@ fn check(bytes: &[u8], origin: Origin, config: &LogConfig) {
     }
     assert_eq!(at, found.valid_bytes);
     // The records of a follower or a Raft leader are not validated.
-    if origin.brings_offsets() {
+    if origin.has_assigned_offsets() {
         return;
     }
     let Ok(stored) = append_as(origin, bytes, config, NOW) else {

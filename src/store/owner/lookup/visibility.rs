@@ -35,7 +35,7 @@ impl<'a> Visibility<'a> {
         topic.logs().iter().try_for_each(|log| topic.refresh(log))?;
         Ok(Self {
             topic,
-            needs_durable: !session.defers_sync() && !topic.first_log().is_followed(),
+            needs_durable: !session.defers_sync() && !topic.first_log().has_read_only_manager(),
             caller,
             max_age: MaxAge::of(topic.first_log()),
         })
@@ -53,7 +53,7 @@ impl<'a> Visibility<'a> {
         look(Visible {
             end: &end,
             seen_by_all: &|log_index| {
-                if self.topic.first_log().is_followed() {
+                if self.topic.first_log().has_read_only_manager() {
                     Offset::MAX
                 } else {
                     self.topic.returned_below(log_index)

@@ -20,7 +20,7 @@ pub(crate) fn visible_end(log: &Log, session: &Session) -> Offset {
     let end = log.readable_end(Isolation::TxnCommitted);
     // A consumer must not act on a record that a power cut can still undo, unless its session has accepted that by deferring syncs.
     // A *followed* log is open read-only, and cannot know what the writing process has synced.
-    if session.defers_sync() || log.is_followed() {
+    if session.defers_sync() || log.has_read_only_manager() {
         end
     } else {
         end.min(log.published().durable_offset())

@@ -183,7 +183,7 @@ impl Catalog {
         }
         // Most readers see only durable records, and nothing else would sync what an earlier owner has left. A *followed* log is read-only.
         for log in &logs {
-            if !log.is_followed() && log.published().durable_offset() < log.end_offset() {
+            if !log.has_read_only_manager() && log.published().durable_offset() < log.end_offset() {
                 log.flush()?;
             }
         }

@@ -201,7 +201,7 @@ impl Topic {
 
     /// In a read-only store, catches up with what the owner has written to one of the logs.
     pub(crate) fn refresh(&self, log: &Log) -> Result<()> {
-        if log.is_followed() {
+        if log.has_read_only_manager() {
             let end = log.end_offset();
             log.poll_owner(AsOf::Now)?;
             if log.end_offset() != end {

@@ -250,7 +250,7 @@ impl Upkeep {
         let mut next = Deadline::NEVER;
         for (signal, logs) in topics.filter(|(signal, _)| signal.has_waiters()) {
             for log in logs {
-                if log.ring_on_change(&self.bell) || log.next_poll().has_passed() {
+                if log.wake_on_change(&self.bell) || log.next_poll().has_passed() {
                     signal.wake();
                     break;
                 }
