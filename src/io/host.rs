@@ -53,8 +53,8 @@ fn search_proc(path: &Path) -> Option<u32> {
     };
     let wanted = identity(path)?;
     let names_in = |dir: &Path| listing::collect(dir, |name, _| Ok(name.to_owned())).ok();
-    names_in(Path::new("/proc"))?.iter().find_map(|name| {
-        let (pid, process) = (name.to_str()?.parse().ok()?, Path::new("/proc").join(name));
+    let is_holder = |pid: u32| {
+        let process = Path::new("/proc").join(pid.to_string());
         let holds_lock = |fd: &OsString| {
             let link = process.join("fd").join(fd);
             // The name comes first, because another file may be on a mount that does not respond.
@@ -63,9 +63,19 @@ fn search_proc(path: &Path) -> Option<u32> {
                 && fs::read_to_string(process.join("fdinfo").join(fd))
                     .is_ok_and(|info| info.contains("lock:"))
         };
-        let descriptors = names_in(&process.join("fd"))?;
-        descriptors.iter().any(holds_lock).then_some(pid)
-    })
+        names_in(&process.join("fd")).is_some_and(|descriptors| descriptors.iter().any(holds_lock))
+    };
+    let names = names_in(Path::new("/proc"))?;
+    let mut pids = names.iter().filter_map(|name| name.to_str()?.parse().ok());
+    // A child has its parent's descriptors until it runs another program, and a lower id once the ids have wrapped around.
+    pids.find(|pid| is_holder(*pid) && parent_of(*pid).is_some_and(|parent| !is_holder(parent)))
+}
+
+fn parent_of(pid: u32) -> Option<u32> {
+    let status = fs::read(format!("/proc/{pid}/status")).ok()?;
+    let status = String::from_utf8_lossy(&status);
+    let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
+    parent.trim().parse().ok()
 }
 
 pub(super) fn statvfs(dir: &Path) -> Option<libc::statvfs> {
