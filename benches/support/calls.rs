@@ -212,7 +212,7 @@ pub(crate) fn measure(rounds: usize, calls: usize) -> Vec<Cost> {
     costs.push((
         "klog_log_end_offset",
         cheapest(rounds, calls, 1, || {
-            must(unsafe { end_offset(log, &raw mut end) })
+            must(unsafe { end_offset(log, &raw mut end) });
         }),
     ));
     let mut info: klog_log_info = sized();

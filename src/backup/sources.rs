@@ -105,13 +105,10 @@ impl Source {
         let mut lost_ends = missing_logs(&**fs, dirs, dir)?;
         lost_ends.retain(|partition, _| is_selected(&partition.to_string()));
         for partition in lost_ends.keys() {
-            let name = partition.to_string();
-            if !losses.contains_key(&name) {
-                let text = format!(
-                    "{name} is missing, but the checkpoints list it; restore it, or accept the loss with `klog repair`"
-                );
-                losses.insert(name, vec![text]);
-            }
+            let text = format!(
+                "{partition} is missing, but the checkpoints list it; restore it, or accept the loss with `klog repair`"
+            );
+            losses.entry(partition.to_string()).or_insert(vec![text]);
         }
         let ignored = (differences.unlisted.iter())
             .map(|extra| warning(dir, extra.partition.as_ref(), &extra.text));

@@ -350,6 +350,7 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
     (status, message)
 }
 
+#[allow(clippy::too_many_lines, reason = "a table of calls")]
 fn call_store_by_name(name: &str, e: *mut klog_error) -> klog_status {
     let (store, subscription, txn) = (
         klog_store { id: 0 },
@@ -552,6 +553,7 @@ fn call_waits_by_name(name: &str, e: *mut klog_error) -> klog_status {
     }
 }
 
+#[allow(clippy::too_many_lines, reason = "a table of calls")]
 fn call_keys_by_name(name: &str, e: *mut klog_error) -> klog_status {
     let store = klog_store { id: 0 };
     let txn = klog_txn { id: 0 };

@@ -441,7 +441,7 @@ pub(super) fn inventory(data: &[u8]) {
     assert!(is_reported() || unsealed(&content).is_some());
 
     let fs: std::sync::Arc<dyn FileSystem> = std::sync::Arc::new(disk.clone());
-    let config = ConfigSet::broker().resolve().unwrap().into();
+    let config = ConfigSet::broker().resolve().unwrap();
     let done = klog::unstable::inspect::Selection::in_dir(DIR.as_ref(), &[])
         .copy(
             &fs,

@@ -177,6 +177,10 @@ fn root_imports(source: &Source) -> Vec<(usize, String)> {
                 continue;
             }
             for branch in branches(&code[at + root.len()..]) {
+                // The macro of `unstable`, which is above all the modules that it names.
+                if branch.starts_with('$') {
+                    continue;
+                }
                 let import = name(branch);
                 // A unit test may set up its case through the public API, but not through the modules above it.
                 if !is_unit_test || rank(&import).is_some() {

@@ -13,7 +13,6 @@ mod attention;
 mod cluster;
 mod command_line;
 mod commands;
-mod dump_log;
 mod help;
 mod memory;
 mod options;

@@ -286,7 +286,7 @@ fn an_error_in_a_text_names_its_line_and_leaves_the_set_as_it_was() {
 }
 
 #[test]
-fn a_text_in_utf_8_is_read_as_java_reads_it_with_a_warning() {
+fn a_text_in_utf_8_is_read_as_java_reads_it() {
     let mut config = ConfigSet::broker();
     let warnings = config
         .load_properties("log.dirs=/\u{e9}\n".as_bytes())
@@ -295,7 +295,7 @@ fn a_text_in_utf_8_is_read_as_java_reads_it_with_a_warning() {
         config.get("log.dirs").unwrap().as_deref(),
         Some("/\u{c3}\u{a9}")
     );
-    assert_eq!((warnings.len(), warnings[0].line), (1, Some(1)));
+    assert_eq!(warnings, []);
     let mut config = ConfigSet::broker();
     assert_eq!(
         config

@@ -637,13 +637,11 @@ impl Cursor {
         if header.magic > 2 || batch.compute_crc() != header.crc {
             // Check the batch in the file too, because that error says where to resume. If the batch is valid there now, the cursor
             // resumes at its current position, so the next call reads the batch again.
-            let error = match self.log.check_batch_at(self.next) {
-                Err(in_file) => in_file,
-                Ok(()) => {
-                    let error = Error::corrupt("the batch was corrupt when it was read");
-                    self.add_location(error, start)
-                }
-            };
+            if let Err(in_file) = self.log.check_batch_at(self.next) {
+                return Err(self.resume_after(in_file));
+            }
+            let error = Error::corrupt("the batch was corrupt when it was read");
+            let error = self.add_location(error, start);
             return Err(self.resume_after(error));
         }
         self.next = self.next.max(next_offset);

@@ -12,7 +12,7 @@ use crate::backups::archives::Archive;
 /// Returns the findings of a copy, and whether it has succeeded.
 fn back_up(disk: &SimFs, only: &[TopicPartition]) -> (Vec<Finding>, bool) {
     let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
-    let config = ConfigSet::broker().resolve().unwrap().into();
+    let config = ConfigSet::broker().resolve().unwrap();
     let Ok((_, findings)) = copy(&fs, "/d".as_ref(), "/copy".as_ref(), only, &config) else {
         return (Vec::new(), false);
     };
@@ -146,7 +146,7 @@ fn a_backup_keeps_the_input_that_a_processor_deletes_meanwhile() {
             countdown: at.into(),
         });
         let fs: Arc<dyn FileSystem> = Arc::new(WatchedFs::new(Arc::new(disk.clone()), owner));
-        let config = ConfigSet::broker().resolve().unwrap().into();
+        let config = ConfigSet::broker().resolve().unwrap();
         let (_, findings) = copy(&fs, "/d".as_ref(), "/copy".as_ref(), &[], &config).unwrap();
         assert!(
             findings.iter().all(|found| found.status.is_none()),

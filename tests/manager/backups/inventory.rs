@@ -139,7 +139,7 @@ fn an_update_of_other_logs_does_not_hide_a_loss() {
     let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
     let (only, config) = ([TopicPartition::new("t", 0)], ConfigSet::broker().resolve());
     let (from, to) = (Path::new("/a"), Path::new("/backup"));
-    crate::support::copying::copy(&fs, from, to, &only, &config.unwrap().into()).unwrap();
+    crate::support::copying::copy(&fs, from, to, &only, &config.unwrap()).unwrap();
     assert!(alarms(&disk).len() == 1 && !restores(&disk));
     back_up(disk.clone(), &["/a"]);
     assert!(restores(&disk));

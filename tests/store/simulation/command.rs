@@ -74,7 +74,7 @@ impl World {
             super::count("comparison of the command with the owner");
         }
         for topic in ["t", "h"] {
-            self.compare_lookups(store, reader, topic, key);
+            Self::compare_lookups(store, reader, topic, key);
         }
     }
 
@@ -96,7 +96,7 @@ impl World {
         lines
     }
 
-    fn compare_lookups(&self, store: &Store, reader: &Manager, topic: &str, key: u8) {
+    fn compare_lookups(store: &Store, reader: &Manager, topic: &str, key: u8) {
         let mut logs = reader.logs();
         logs.retain(|log| &*log.partition().topic == topic);
         let index = key_reader(&logs, usize::MAX, false);

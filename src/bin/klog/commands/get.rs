@@ -291,10 +291,8 @@ fn get(args: &GetArgs) -> Exit {
         ));
     }
     let text = args.key.as_deref().unwrap_or_default();
-    let (typed, name) = (
-        klog::unstable::log::escape(&text.to_string_lossy()),
-        &args.log.name,
-    );
+    let typed = klog::unstable::log::escape(&text.to_string_lossy());
+    let name = &args.log.name;
     let key = args.decode(text)?;
     let unescaped = unescaped_key(&key).filter(|_| !args.base64);
     let range = args.range()?;
@@ -358,9 +356,8 @@ fn get(args: &GetArgs) -> Exit {
     }
     let find = |key: &[u8]| {
         if args.history {
-            index
-                .read_key(key, args.start_after(None), 1)
-                .map(|mut first| first.pop())
+            let first = index.read_key(key, args.start_after(None), 1);
+            first.map(|mut first| first.pop())
         } else if index.has_files() {
             index.get(key)
         } else {

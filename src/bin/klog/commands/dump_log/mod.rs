@@ -1,12 +1,14 @@
 //! What can be typed behind `klog dump-log`. It is read as Kafka's option parser reads it (one dash or two, `=`, optional
 //! arguments), so that command lines go on working; the table for clap is what help and completions are made of.
 
+mod dump;
+
 use std::ffi::OsString;
 use std::io::Write;
 use std::os::unix::ffi::OsStringExt;
 use std::process::ExitCode;
 
-use crate::dump_log::{Coordinator, Decoder, Options, Parser, dump};
+use self::dump::{Coordinator, Decoder, Options, Parser, dump};
 use crate::output::{Exit, Failure};
 use crate::verb::{Loads, Verb};
 
