@@ -73,7 +73,7 @@ pub(crate) fn guard(
 fn enter(err: *mut klog_error) -> std::result::Result<(), klog_status> {
     error::check(err)?;
     install_hook();
-    DEPTH.set(DEPTH.get() + 1);
+    DEPTH.with(|depth| depth.set(depth.get() + 1));
     Ok(())
 }
 
@@ -84,7 +84,7 @@ fn leave(
     call: Call,
     outcome: std::thread::Result<Result<()>>,
 ) -> klog_status {
-    DEPTH.set(DEPTH.get() - 1);
+    DEPTH.with(|depth| depth.set(depth.get() - 1));
     match outcome {
         Ok(Ok(())) => KLOG_OK,
         Ok(Err(failure)) => {

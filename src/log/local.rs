@@ -101,13 +101,12 @@ impl LocalLog {
         &self.shared
     }
 
-    pub(super) fn check_online(&self) -> Result<()> {
-        self.home.load().health.check()
-    }
-
-    /// Whether a full disk has left checkpoints of the directory, or derived files of this log, unwritten.
-    pub(super) fn has_unwritten_files(&self) -> bool {
-        self.home.load().health.has_postponed() || self.has_spilled_files()
+    /// Whether a full disk has left checkpoints of the directory, or derived files of this log, unwritten. Fails if the directory is
+    /// offline.
+    pub(super) fn has_unwritten_files(&self) -> Result<bool> {
+        let health = &self.home.load().health;
+        health.check()?;
+        Ok(health.has_postponed() || self.has_spilled_files())
     }
 
     pub(super) fn fs(&self) -> &dyn FileSystem {

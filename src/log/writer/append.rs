@@ -211,9 +211,8 @@ impl WriterGuard<'_> {
 
     /// Whether an unsynced append can write without other I/O first. Its batches may still need a roll or a new leader epoch.
     fn is_ready_for_plain_write(&self) -> Result<bool> {
-        self.local.check_online()?;
         let state = &*self.state;
-        Ok(!self.local.has_unwritten_files()
+        Ok(!self.local.has_unwritten_files()?
             && !state.limits.space().needs_refill()
             && !state.sync.needs_flush_before_any_append()
             && state.has_writer_entry

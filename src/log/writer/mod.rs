@@ -301,7 +301,7 @@ impl WriterGuard<'_> {
     /// there is still no space for them.
     pub(super) fn check_writable(&self) -> Result<()> {
         self.local.check_changeable()?;
-        self.local.check_online()?;
+        let has_unwritten_files = self.local.has_unwritten_files()?;
         self.check_not_broken()?;
         if self.is_suspended.load(Ordering::SeqCst) {
             let text = format!(
@@ -310,7 +310,7 @@ impl WriterGuard<'_> {
             );
             return Err(self.local.error(ErrorKind::Busy, text));
         }
-        if self.local.has_unwritten_files() {
+        if has_unwritten_files {
             return self.local.write_spilled();
         }
         Ok(())
