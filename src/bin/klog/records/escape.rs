@@ -46,11 +46,25 @@ pub(super) fn write(
     };
     let (plain, rest) = bytes.split_at(plain_len(bytes, also));
     out.write_all(plain)?;
+    if rest.is_empty() || is_printable_text(rest, also) {
+        return out.write_all(rest);
+    }
     for chunk in rest.utf8_chunks() {
         write_text(out, chunk.valid(), also)?;
         write_escapes(out, chunk.invalid())?;
     }
     Ok(())
+}
+
+/// The fast path for text that is not ASCII. The byte 0xc2 starts the C1 controls, and a few printable characters.
+fn is_printable_text(bytes: &[u8], also: &[u8]) -> bool {
+    // Without an early exit, the compiler checks many bytes at once.
+    let is_doubtful = |byte: u8| byte < b' ' || byte == b'\\' || byte == 0x7f || byte == 0xc2;
+    str::from_utf8(bytes).is_ok()
+        && !bytes
+            .iter()
+            .fold(false, |found, byte| found | is_doubtful(*byte))
+        && !also.iter().any(|byte| bytes.contains(byte))
 }
 
 fn write_text(out: &mut impl Write, mut text: &str, also: &[u8]) -> std::io::Result<()> {
