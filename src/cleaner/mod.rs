@@ -2,7 +2,7 @@
 //! superseded records.
 //!
 //! A *pass* is one cleaning of one log. It rewrites the segments in groups. After each group, a *swap* atomically replaces the old
-//! segments with the new ones.
+//! segments with the new ones. A batch's *delete horizon* is, as in Kafka, the time from which its tombstones or its marker may be removed.
 //!
 //! [`examine::examine`] finds the range to clean, and [`pass::clean`] cleans it. [`state`] prevents two threads from cleaning the same
 //! log, and lets others wait for the end of a pass. [`crate::manager`] chooses the next log, and owns the checkpoints and threads.

@@ -212,33 +212,7 @@ impl<'a> Pass<'a> {
         // An earlier pass may have been stopped while it was waiting for the throttle. The throttle still counts that pass's bytes, so
         // wait for the rest of its delay before reading anything. Otherwise each new attempt would read more bytes and lengthen the delay.
         self.reporter.wait_for_throttle(0)?;
-        // Collect the aborted transactions of each segment, and correct its transaction index. An aborted record that was mistaken
-        // for a committed one would replace the last committed value of its key, and the opposite mistake would remove a record.
-        let corrections = self
-            .log
-            .index_corrections(&self.segments, Offset::ZERO..self.dirty.first_uncleanable)?;
-        for (segment, limit) in with_limits(self.segments.as_slice(), Offset::MAX) {
-            let mut aborted = segment.aborted_txns()?;
-            if !corrections.disproved.is_empty() {
-                Arc::make_mut(&mut aborted).retain(|entry| !corrections.disproved.contains(entry));
-            }
-            // Add the unindexed transactions whose marker is in this segment, and keep the list sorted by the marker's offset. If the
-            // index has another entry for the same marker, replace it.
-            for txn in corrections
-                .missing
-                .iter()
-                .filter(|txn| (segment.base_offset()..limit).contains(&txn.last_offset))
-            {
-                let all = Arc::make_mut(&mut aborted);
-                match all.binary_search_by_key(&txn.last_offset, |entry| entry.last_offset) {
-                    Ok(at) => all[at] = *txn,
-                    Err(at) => all.insert(at, *txn),
-                }
-            }
-            if !aborted.is_empty() {
-                self.aborted.push((segment.base_offset(), aborted));
-            }
-        }
+        self.load_aborted()?;
         let legacy_horizon = self.legacy_horizon()?;
         let superseded = self.map_dirty()?;
         // The pass cleans only as far as it has mapped.
@@ -268,6 +242,37 @@ impl<'a> Pass<'a> {
             log.rewriting(bytes, || self.clean_group(&group, &mut copy))?;
         }
         Ok(end)
+    }
+
+    /// Fills `self.aborted` from the transaction indexes, corrected by what the log shows. An aborted record that was mistaken for a
+    /// committed one would replace the last committed value of its key, and the opposite mistake would remove a record.
+    fn load_aborted(&mut self) -> Result<()> {
+        let corrections = self
+            .log
+            .index_corrections(&self.segments, Offset::ZERO..self.dirty.first_uncleanable)?;
+        for (segment, limit) in with_limits(self.segments.as_slice(), Offset::MAX) {
+            let mut aborted = segment.aborted_txns()?;
+            if !corrections.disproved.is_empty() {
+                Arc::make_mut(&mut aborted).retain(|entry| !corrections.disproved.contains(entry));
+            }
+            // Add the unindexed transactions whose marker is in this segment, and keep the list sorted by the marker's offset. If the
+            // index has another entry for the same marker, replace it.
+            for txn in corrections
+                .missing
+                .iter()
+                .filter(|txn| (segment.base_offset()..limit).contains(&txn.last_offset))
+            {
+                let all = Arc::make_mut(&mut aborted);
+                match all.binary_search_by_key(&txn.last_offset, |entry| entry.last_offset) {
+                    Ok(at) => all[at] = *txn,
+                    Err(at) => all.insert(at, *txn),
+                }
+            }
+            if !aborted.is_empty() {
+                self.aborted.push((segment.base_offset(), aborted));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the delete horizon for tombstones of magic 0 and 1. They are dropped from segments that were last modified at or before
@@ -356,8 +361,11 @@ impl<'a> Pass<'a> {
         Ok(groups)
     }
 
-    /// Divides `sources` into the runs within which segments may be merged. Under a maximum age, and unlike in Kafka, the largest
-    /// timestamps of a run are in one period. The periods are fixed, so repeated merges cannot widen a segment.
+    /// Divides `sources` into the runs within which segments may be merged. Normally there is one run.
+    ///
+    /// Retention deletes whole segments, so merging old records with young ones would keep them too long. With a stated `retention.ms`, and
+    /// unlike in Kafka, time is therefore divided into periods, and the largest timestamps of a run are in one period. The periods are
+    /// fixed, so repeated merges cannot widen a segment.
     fn runs_by_age_period(&self, sources: &[Arc<Segment>]) -> Result<Vec<std::ops::Range<usize>>> {
         let mut runs = Vec::new();
         let mut start = 0;
@@ -463,6 +471,8 @@ impl<'a> Pass<'a> {
         let mut kept = 0;
         for (i, segment) in group.iter().enumerate() {
             let later = &group[i + 1..];
+            // While all earlier segments of the group stay in place, this one may stay too. The first that cannot starts the new files,
+            // which then take the rest of the group.
             if i == kept && self.options.purpose == Purpose::Clean {
                 output = if self.may_stay(segment, later) {
                     Output::Unchanged(Box::new(Unchanged::new(segment)))
@@ -506,7 +516,7 @@ impl<'a> Pass<'a> {
 
     /// Whether a segment may stay in place if it needs no change. `later` is the rest of its group.
     fn may_stay(&self, segment: &Segment, later: &[Arc<Segment>]) -> bool {
-        // A directory that accounts for its space relies on every merge (`merges_when_compacted`).
+        // A directory with a space budget counts on the space that merges free (`merges_when_compacted`), so none is skipped there.
         let needs_no_merge = later.is_empty()
             || (is_worth_keeping_apart(segment, later) && !self.log.accounts_for_space());
         needs_no_merge && segment.size_bytes() <= self.options.segment_bytes_max
@@ -518,7 +528,7 @@ impl<'a> Pass<'a> {
         Files::begin(self.log, first.base_offset(), modified, bytes_max).map(Box::new)
     }
 
-    /// Starts the new segment after all, with the batches of `segment` that were unchanged so far.
+    /// Starts the new segment once `segment` turns out to need a change, and copies the batches that were `unchanged` up to that point.
     fn copy_unchanged(
         &mut self,
         segment: &Segment,

@@ -159,7 +159,8 @@ impl<'a> QueueCleaner<'a> {
         Ok(freed)
     }
 
-    /// Measures the batch that holds both `offset` and earlier records, if there is one in the first `bytes` of the segment.
+    /// Returns the [`Head`] for the first unfinished `offset`. Returns `None` unless a data batch in the first `bytes` of the segment holds
+    /// both that offset and earlier records.
     pub(crate) fn head_at(
         &mut self,
         segment: &Arc<Segment>,

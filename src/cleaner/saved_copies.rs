@@ -1,4 +1,5 @@
-//! Searches the bytes that a recovery or a repair has saved for a key, which an erasure cannot remove there.
+//! Searches for a key in the copies of corrupt data that a recovery or a repair has saved. Erasing a key (`erase.rs`) cannot remove it
+//! from those files.
 
 use std::path::Path;
 
@@ -7,6 +8,7 @@ use crate::format::batch::{BatchHeader, HEADER_BYTES};
 use crate::format::codec::Codec;
 use crate::io::{EntryKind, File, FileSystem, OpenMode};
 
+/// How many bytes are searched at a time.
 const PIECE_BYTES: usize = 1 << 20;
 
 /// Whether the file or the folder at `path` may hold a record with `key`. Compressed or unreadable batches may hold any.
@@ -50,6 +52,7 @@ fn is_uncompressed(file: &dyn File) -> Result<bool> {
     Ok(true)
 }
 
+/// Whether the bytes of `key` occur anywhere in the file.
 fn contains(file: &dyn File, key: &[u8]) -> Result<bool> {
     // The pieces overlap, so that each occurrence of the key is whole in one of them.
     let mut piece = vec![0; PIECE_BYTES + key.len()];

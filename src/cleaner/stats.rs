@@ -119,11 +119,13 @@ impl Stats {
         }
     }
 
-    /// Returns about the fewest written records that have `bytes` together. The result is never too high for uniform batches.
+    /// Estimates how few of the written records can add up to `bytes`, by taking the largest first. If the records of each batch have equal
+    /// sizes, the estimate is never too high.
     pub(crate) fn fewest_records_with(&self, bytes: u64) -> u64 {
         let (mut records, mut missing) = (0, bytes);
         for (class, class_bytes) in self.bytes_by_record_size.iter().enumerate().rev() {
             let taken = missing.min(*class_bytes);
+            // Divide by the upper bound of the record size in this class.
             records += taken >> (class + 1);
             missing -= taken;
         }

@@ -23,7 +23,7 @@ use crate::types::TopicPartition;
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub(crate) struct CorruptionRules {
-    /// `klog.on.corruption`, if it is stated.
+    /// `klog.on.corruption`, if it is *stated*: set explicitly, and not left to its default.
     pub(crate) stated: Option<OnCorruption>,
     /// Whether a read-only log continues after a corrupt range, which its reads report. Otherwise it ends there.
     pub(crate) reads_past_corruption: bool,
@@ -44,8 +44,8 @@ pub(crate) enum ActiveScan {
     /// Recovery after a crash may skip the synced part of a large segment, which the crash cannot have torn. Corruption in that part is
     /// found only when a reader reaches it.
     Unsynced,
-    /// As `Unsynced`, but that variant applies only to normal loading, and this one also to a read-only open. It is for a caller that
-    /// verifies every batch itself, such as a backup.
+    /// As `Unsynced`, and a read-only open may skip the synced part too. This is for a caller that verifies every batch itself, such as a
+    /// backup.
     LeftToCaller,
     /// Recovery after a crash scans the whole segment.
     #[default]
@@ -141,7 +141,7 @@ pub(crate) enum Custody {
 }
 
 impl Custody {
-    /// Whether loading may change the files, so that no other process does.
+    /// Whether the log is loaded by its owner, which may change the files and is the only process to do so.
     pub(crate) fn is_owner(&self) -> bool {
         !matches!(self, Self::DryRun(_) | Self::ReadOnly)
     }

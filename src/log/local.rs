@@ -50,7 +50,7 @@ pub(super) struct LocalLog {
     config: ArcSwap<LogConfig>,
     status: AtomicU8,
     topic_id: Mutex<Option<Uuid>>,
-    /// The only lock that may be taken while this one is held is `topic_id`.
+    /// The cached identity. The only lock that may be taken while this one is held is `topic_id`.
     identity: Mutex<Option<Arc<LogIdentity>>>,
 }
 
@@ -129,7 +129,7 @@ impl LocalLog {
         self.config.load()
     }
 
-    /// Returns the previous configuration.
+    /// Sets the configuration, and returns the previous one.
     pub(super) fn replace_config(&self, config: Arc<LogConfig>) -> Arc<LogConfig> {
         self.config.swap(config)
     }

@@ -148,7 +148,7 @@ fn size_of_segment(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<u64>
     Ok(0)
 }
 
-/// Gives a log without a manifest one that lists the `lost` segments. They count as lost until their files return.
+/// Creates a manifest for a log that has none, and lists the `lost` segments in it. They count as lost until their files return.
 pub(super) fn list_missing(fs: &dyn FileSystem, dir: &Path, lost: &[LostSegment]) -> Result<()> {
     let manifest = Manifest {
         segments: lost.iter().map(|lost| (lost.offsets.start, 0)).collect(),

@@ -75,7 +75,7 @@ pub(super) struct RebuildRange {
     end: Offset,
     /// The time at which the expiration of producers is judged.
     now: TimestampMs,
-    /// See [`LogConfig::dates_producers`].
+    /// Whether a producer expires by the time of its last append, instead of by the timestamps in its batches.
     dates_producers: bool,
 }
 
@@ -169,7 +169,7 @@ impl ProducerLog {
         self.expiration_ms = expiration_ms;
     }
 
-    /// Forgets the producers that have expired.
+    /// Forgets the producers that have expired, and returns their number.
     pub(super) fn expire(&mut self, now: TimestampMs) -> usize {
         self.producers.expire(now, self.expiration_ms)
     }
@@ -201,6 +201,7 @@ impl ProducerLog {
         Ok(())
     }
 
+    /// Keeps the `snapshot` at `map_end` open for the next flush to sync.
     fn sync_later(&mut self, snapshot: Arc<dyn File>) {
         self.unsynced = Some(snapshot);
         self.unsynced_offset = self.map_end;
@@ -391,11 +392,11 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Removes the snapshots that the next startup would remove. Call it once there is a snapshot at the log end.
+    /// Removes the snapshots that the next startup would remove: the strays, and those outside the `range`. Call it once there is a
+    /// snapshot at the log end.
     ///
-    /// These are the strays, and those outside the `range`. In a log without records, the second rule
-    /// would remove every snapshot, so it is not applied. If Kafka found no snapshot at startup, it would assume that they were lost, and
-    /// write new ones.
+    /// A log without records keeps those outside its empty `range`, because none would be left. Kafka would then assume at startup that
+    /// they were lost, and write new ones.
     pub(super) fn tidy(&mut self, segment_bases: &[Offset], range: RebuildRange) -> Result<()> {
         self.snapshots = self.list_snapshots()?;
         self.remove_known_strays(segment_bases)?;
@@ -426,15 +427,16 @@ impl ProducerLog {
         shutdown: Shutdown,
         notes: &mut LoadNotes,
     ) -> Result<()> {
-        let base_from_last = |n| segments.iter().nth_back(n).map(|s| s.base_offset());
+        let nth_last_base = |n| segments.iter().nth_back(n).map(|s| s.base_offset());
         // The base offsets of the last two segments, at which snapshots are still to be written.
-        let mut snapshot_at = [base_from_last(1), base_from_last(0)];
+        let mut snapshot_at = [nth_last_base(1), nth_last_base(0)];
         // After a clean shutdown without snapshots, Kafka assumes that there are no producers, and writes empty snapshots. klog writes
         // the same files, but with the producers that it finds in the batches (docs/reference/compatibility.md D49).
         let lacks_snapshots = self.snapshots.is_empty() && shutdown == Shutdown::Clean;
         // After a truncation, the state in memory is still at or beyond `range.end`. If it has no producers, Kafka assumes that the state
         // at `range.end` has none either, and replays no batch (tests/spec/state.md 6.7). With `lacks_snapshots`, the replay always runs.
-        let was_empty = !lacks_snapshots && self.producers.is_empty() && self.map_end >= range.end;
+        let skips_replay =
+            !lacks_snapshots && self.producers.is_empty() && self.map_end >= range.end;
         self.drop_out_of_range(range)?;
         if lacks_snapshots {
             self.producers.clear();
@@ -455,7 +457,7 @@ impl ProducerLog {
         } else {
             self.raise_start(range.start, range);
         }
-        if range.end > self.map_end && !was_empty {
+        if range.end > self.map_end && !skips_replay {
             self.replay(segments, range, &snapshot_at, notes)?;
         }
         self.map_end = range.end;
@@ -470,14 +472,16 @@ impl ProducerLog {
         let above = self
             .snapshots
             .range((Bound::Excluded(last_kept), Bound::Unbounded));
-        let mut out: Vec<Offset> = below.chain(above).copied().collect();
+        let mut unused: Vec<Offset> = below.chain(above).copied().collect();
         if range.uses_first_snapshot
-            && out.contains(&range.start)
+            && unused.contains(&range.start)
             && !self.is_snapshot_empty(range.start)?
         {
-            out.retain(|offset| *offset != range.start);
+            unused.retain(|offset| *offset != range.start);
         }
-        out.into_iter().try_for_each(|offset| self.remove(offset))
+        unused
+            .into_iter()
+            .try_for_each(|offset| self.remove(offset))
     }
 
     /// Loads the newest valid snapshot, and removes the corrupt ones after it. If there is none, the state starts empty at
@@ -554,7 +558,7 @@ impl ProducerLog {
         notes: &mut LoadNotes,
     ) -> Result<()> {
         let above = segments.partition_point(|s| s.base_offset() <= range.end);
-        let base_of_end = above.checked_sub(1).map(|i| segments[i].base_offset());
+        let end_segment_base = above.checked_sub(1).map(|i| segments[i].base_offset());
         for segment in segments::range(segments, self.map_end, range.end) {
             let base = segment.base_offset();
             let start = base.max(self.map_end).max(range.start);
@@ -563,7 +567,7 @@ impl ProducerLog {
                 self.take_snapshot(Durability::Synced)?;
             }
             let mut replay = Replay::default();
-            let holds_end = base_of_end == Some(base);
+            let holds_end = end_segment_base == Some(base);
             self.replay_segment(segment, start, holds_end, range.end, &mut replay, notes)?;
             replay.merge_into(&mut self.producers);
             self.date_replayed(segment, start, range)?;
@@ -571,8 +575,8 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Dates the producers whose batches were just replayed from offset `from` of `segment`. None has appended after the file was last
-    /// modified, so with that time none expires early.
+    /// Sets the time of the last append, by which a producer expires, for those whose batches were just replayed from offset `from` of
+    /// `segment`. The real time is not stored, so the file's modification time is used. No append was later, so no producer expires early.
     pub(super) fn date_replayed(
         &mut self,
         segment: &Segment,

@@ -17,7 +17,7 @@
 //! - The part no longer fits: its offsets belong to another segment, or writing it would leave a hole in the file.
 //! - The log also lacks a part of an earlier entry that was skipped.
 //!
-//! A corrupt journal may hide the writes of any log, so the whole directory gets the verdict (`verdict.rs`).
+//! A corrupt journal may hide the writes of any log, so the corruption policy (`verdict.rs`) applies to the whole directory.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,7 +51,8 @@ pub(crate) struct Redo {
     findings: Vec<Finding>,
     /// What is wrong with the journal, if that proves a loss.
     corruption: Option<String>,
-    /// The end of the last intact entry after a corrupt one, for each log that lacks such an entry.
+    /// For each log that lacks records of the intact but ignored entries of a corrupt journal, the offset after those records. Salvage
+    /// raises the log's recovery point to it, so that loading notices the loss and reuses no offset.
     lost_ends: Offsets,
 }
 
@@ -98,17 +99,20 @@ impl Redo {
     pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Self>> {
         let path = dir.join(FILE);
         let mut redo = Self::default();
-        let plan = |file: &[u8]| match Content::parse(file) {
+        // `read_parsed` takes the closure's error for a fault of the content. Planning reads the logs and can fail for other reasons, so
+        // its result is passed inside `Ok`.
+        let parse_and_plan = |file: &[u8]| match Content::parse(file) {
             Ok(content) => Ok(redo.plan(fs, dir, &content)),
+            // The header is corrupt.
             Err(e) if e.kind() == ErrorKind::CorruptState => {
                 Ok(redo.plan_without_header(fs, dir, file, format!("{FILE} is ignored: {e}")))
             }
             Err(e) => Err(e),
         };
-        match read_parsed(fs, &path, FILE_BYTES_MAX, plan)? {
+        match read_parsed(fs, &path, FILE_BYTES_MAX, parse_and_plan)? {
             None => return Ok(None),
             Some(Ok(planned)) => planned?,
-            // It is oversized, so nothing shows that the logs have its entries.
+            // The file exceeds `FILE_BYTES_MAX` and was not parsed, so nothing shows that the logs have its entries.
             Some(Err(e)) if e.kind() == ErrorKind::CorruptState => {
                 let what = format!("{FILE} is ignored: {e}");
                 redo.reject(dir, None, &what);
@@ -121,19 +125,22 @@ impl Redo {
 
     /// Decides for each entry whether it is replayed or skipped, and records the findings.
     fn plan(&mut self, fs: &dyn FileSystem, dir: &Path, content: &Content<'_>) -> Result<()> {
+        // The entries before `content.first` are obsolete. The others can be replayed up to the first gap: an unreadable entry.
+        let replayable_entries = || content.run(content.first);
+        let entries_after_gap = || content.after_gap(content.first);
         // An owner removes its journal before it writes the clean-shutdown marker, so a marker comes from another program.
         let mut had_other_owner = exists(fs, &dir.join(marker::FILE))?;
         // The state of each log, by the name of its directory. `None` means that the log was deleted.
         let mut logs = BTreeMap::<&str, Option<LogState>>::new();
         // First pass: read the state of each log, and look for signs of another owner.
-        for part in content.run(content.first).flatten() {
+        for part in replayable_entries().flatten() {
             let found = LogState::cached(&mut logs, fs, dir, part)?;
             had_other_owner |= matches!(found, Some(log) if log.was_loaded_without(part));
         }
         // For the report: for each log that the replay adds to, its first missing part and the number of missing records.
         let mut completed = BTreeMap::<&str, (&Part<'_>, i64)>::new();
         // Second pass: accept or skip each entry as a whole. A part of a deleted log is ignored, and does not prevent the other parts.
-        for parts in content.run(content.first) {
+        for parts in replayable_entries() {
             let mut states = Vec::new();
             for part in parts {
                 states.push(match logs.get_mut(part.dir) {
@@ -179,7 +186,7 @@ impl Redo {
             self.note(FindingKind::Recovered, dir, Some(part), text);
         }
         // A crash can tear only the last entry, so a valid entry after an unreadable one proves that the journal is corrupt.
-        match content.after_gap(content.first).count() {
+        match entries_after_gap().count() {
             0 if content.has_invalid => {
                 let text = format!("the last entry of {FILE} is torn or corrupt, and is ignored");
                 self.note(FindingKind::Recovered, dir, None, text);
@@ -191,13 +198,14 @@ impl Redo {
                 );
                 self.reject(dir, None, &text);
                 self.corruption = Some(text);
-                self.find_lost_ends(fs, dir, content.after_gap(content.first).flatten())?;
+                self.find_lost_ends(fs, dir, entries_after_gap().flatten())?;
             }
         }
         Ok(())
     }
 
-    /// A failed write can tear the header, so its corruption proves a loss only if a log lacks an entry.
+    /// Plans for a journal whose header is corrupt, as `what` describes: no entry is replayed. A failed write can tear the header, so this
+    /// proves a loss only if a log lacks one of the entries.
     fn plan_without_header(
         &mut self,
         fs: &dyn FileSystem,
@@ -214,7 +222,8 @@ impl Redo {
         Ok(())
     }
 
-    /// Finds the logs that lack the intact `parts` of ignored entries. After another program's clean shutdown, they prove nothing.
+    /// Fills `lost_ends` with the logs that lack any of `parts`, which are intact but not replayed. Does nothing if another program has
+    /// shut the directory down cleanly since, because a missing part then proves no loss.
     fn find_lost_ends<'p>(
         &mut self,
         fs: &dyn FileSystem,

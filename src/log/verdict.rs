@@ -49,7 +49,8 @@ pub(crate) enum Policy {
 }
 
 impl Policy {
-    /// The policy of a log with this `config`, if `klog.on.corruption` is `stated` or not.
+    /// Returns the policy of a log. `stated` is `klog.on.corruption`, if it is set. Without it, a log that follows Kafka or may belong to a
+    /// broker is treated as Kafka would.
     pub(crate) fn of(stated: Option<OnCorruption>, config: &LogConfig, is_replica: bool) -> Self {
         match stated {
             Some(OnCorruption::Salvage) if is_replica => Self::Refetch,
@@ -77,6 +78,7 @@ impl Policy {
         }
     }
 
+    /// Returns what loading does about `damage` under this policy. The first arm that matches decides.
     pub(crate) fn verdict(self, damage: Damage) -> Verdict {
         match (damage, self) {
             (Damage::TornWrite, _) | (Damage::TornRange, Self::FailIfProven) => Verdict::Truncate,

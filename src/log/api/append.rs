@@ -69,6 +69,7 @@ struct Retry {
 }
 
 impl Retry {
+    /// The state for the first attempt, which uses none of the reserve.
     fn new(admitted: Option<Admitted>, borrowing: Option<Borrowing>) -> Self {
         Self {
             rank: Rank::Plain,
@@ -274,20 +275,21 @@ impl Log {
                 self.retry_if_space_is_freed(error, Need::of(self, Request::of(0)))?;
             }
         }
-        let version = options
+        let txn_version = options
             .txn_version
             .map(TxnVersion::from_number)
             .transpose()?;
 
         let mut retry = Retry::new(context.admitted, None);
-        let (mut result, unflushed) = loop {
+        let (mut result, unflushed_records) = loop {
             if context.blocking == Blocking::Refused {
                 let result =
-                    self.attempt_without_blocking(&mut incoming, version, config, options)?;
+                    self.attempt_without_blocking(&mut incoming, txn_version, config, options)?;
                 // A non-blocking append gets here only if `flush.messages` is not set, so the number of unflushed records is not needed.
                 break (result, 0);
             }
             let mut writer = self.writer.lock();
+            // A roll in another thread may have made retention urgent meanwhile. That must run first, without the lock.
             if self.needs_preparation() {
                 drop(writer);
                 self.prepare_append()?;
@@ -298,19 +300,20 @@ impl Log {
             }
             let attempt = writer.attempt_append(
                 &mut incoming,
-                version,
+                txn_version,
                 config,
                 options,
                 retry.rank,
                 Blocking::Allowed,
             );
-            let unflushed = writer.end() - self.recovery_point();
+            let unflushed_records = writer.end() - self.recovery_point();
+            // While the lock is still held, decide whether appends to the new segment must wait for retention.
             if let Ok(Attempt::Again { is_roll: true, .. }) = attempt {
                 self.check_size(config);
             }
             drop(writer);
             let error = match attempt {
-                Ok(Attempt::Appended(result)) => break (result, unflushed),
+                Ok(Attempt::Appended(result)) => break (result, unflushed_records),
                 // Nothing was appended, because a sync or a roll must come first. Run that step without the lock, and try again.
                 Ok(Attempt::Again { step, is_roll }) => {
                     retry.has_rolled |= is_roll;
@@ -327,14 +330,14 @@ impl Log {
         };
 
         // A duplicate appends no bytes, and does not trigger `flush.messages`.
-        let is_due = result.bytes_appended > 0 && unflushed >= config.flush_messages;
+        let is_flush_due = result.bytes_appended > 0 && unflushed_records >= config.flush_messages;
         let must_sync_here = is_synced && !context.caller_syncs;
-        if must_sync_here || is_due {
+        if must_sync_here || is_flush_due {
             self.sync_appended(result.last_offset.next())?;
         } else {
             self.flusher.schedule_after_append(config);
         }
-        self.check_age(result.max_timestamp, config);
+        self.report_if_expired(result.max_timestamp, config);
         if retry.has_rolled {
             self.notify_listener(|listener| listener.rolled(self));
         }
@@ -354,6 +357,7 @@ impl Log {
         admitted: Option<Admitted>,
         retry: &mut Retry,
     ) -> Result<()> {
+        // If an unfinished swap or truncation was the cause, completing it is enough.
         let Err(error) = self.retry_if_resumed(error) else {
             return Ok(());
         };
@@ -375,7 +379,7 @@ impl Log {
     fn attempt_without_blocking(
         &self,
         incoming: &mut Incoming<'_>,
-        version: Option<TxnVersion>,
+        txn_version: Option<TxnVersion>,
         config: &LogConfig,
         options: &AppendOptions,
     ) -> Result<AppendResult> {
@@ -383,7 +387,7 @@ impl Log {
         let mut writer = self.writer.try_lock().ok_or_else(refusal)?;
         let attempt = writer.attempt_append(
             incoming,
-            version,
+            txn_version,
             config,
             options,
             Rank::Plain,

@@ -89,6 +89,7 @@ impl From<Error> for Refusal {
 }
 
 impl Refusal {
+    /// A failure that the item `at` has caused.
     pub(crate) fn of(at: (usize, usize), error: Error) -> Self {
         Self {
             at: Some(at),
@@ -142,7 +143,7 @@ impl WriteItem {
     pub(crate) fn finish(&mut self) {
         if let Some(result) = &self.result {
             self.log
-                .check_age(result.max_timestamp, &self.log.local.config());
+                .report_if_expired(result.max_timestamp, &self.log.local.config());
         }
         if std::mem::take(&mut self.has_rolled) {
             self.log
@@ -174,7 +175,7 @@ struct Share<'l> {
     headers: Vec<BatchHeader>,
     tail: Tail,
     /// The indexes of the last write and item that added a batch. A failure in this log is attributed to them.
-    last: (usize, usize),
+    last_item: (usize, usize),
 }
 
 impl Share<'_> {
@@ -198,7 +199,7 @@ impl Share<'_> {
     fn refusal(&self, error: Error) -> Refusal {
         Refusal {
             request: self.request(),
-            ..Refusal::of(self.last, error)
+            ..Refusal::of(self.last_item, error)
         }
     }
 
@@ -269,11 +270,11 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
                 &share.log.local.config(),
             );
             if let Some(Attempt::Again { step, is_roll }) = step.map_err(|e| share.refusal(e))? {
-                writes[share.last.0][share.last.1].has_rolled |= is_roll;
+                writes[share.last_item.0][share.last_item.1].has_rolled |= is_roll;
                 if is_roll {
                     share.log.check_size(&share.log.local.config());
                 }
-                steps.push((share.log, share.last, step));
+                steps.push((share.log, share.last_item, step));
             }
         }
         if steps.is_empty() {
@@ -293,6 +294,7 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
             log.take_step(step).map_err(|e| Refusal::of(at, e))?;
         }
     }
+    // The writes are stored. Give each item that has a batch its result.
     for item in writes.iter_mut().flatten() {
         let Some((header, log_append_time)) = item.batch else {
             continue;
@@ -352,16 +354,16 @@ fn lock_and_assign<'l>(
     writes: &mut [Vec<&mut WriteItem>],
 ) -> Outcome<Vec<Share<'l>>> {
     let writers = Writer::lock_all(logs.iter().map(|log| &*log.writer));
-    let new = |(log, writer): (&'l Arc<Log>, _)| Share {
+    let empty_share = |(log, writer): (&'l Arc<Log>, _)| Share {
         log,
         writer,
         bytes: Vec::new(),
         headers: Vec::new(),
         tail: Tail::Empty,
-        last: (0, 0),
+        last_item: (0, 0),
     };
-    let mut shares: Vec<_> = logs.iter().zip(writers).map(new).collect();
-    let index = |log: &Log| logs.partition_point(|other| lock_key(other) < lock_key(log));
+    let mut shares: Vec<_> = logs.iter().zip(writers).map(empty_share).collect();
+    let share_index = |log: &Log| logs.partition_point(|other| lock_key(other) < lock_key(log));
     // The conditions of a write see the batches of the earlier writes, but none of its own. So all are checked before its first batch
     // gets offsets.
     for (write, items) in writes.iter_mut().enumerate() {
@@ -375,12 +377,12 @@ fn lock_and_assign<'l>(
             };
             let refusal = |e| Refusal::of((write, at), e);
             item.log.check_open().map_err(refusal)?;
-            let end = shares[index(&item.log)].end();
+            let end = shares[share_index(&item.log)].end();
             check_expected_end(&item.log.local, end, &options).map_err(refusal)?;
         }
         for (at, item) in items.iter_mut().enumerate() {
             if let Some(condition) = &mut item.precondition {
-                let share = &shares[index(&item.log)];
+                let share = &shares[share_index(&item.log)];
                 condition
                     .check(share.writer.end(), &share.bytes)
                     .map_err(|e| Refusal::of((write, at), e))?;
@@ -390,7 +392,7 @@ fn lock_and_assign<'l>(
             let Some((header, _)) = &mut item.batch else {
                 continue;
             };
-            let share = &mut shares[index(&item.log)];
+            let share = &mut shares[share_index(&item.log)];
             let base = share.end();
             let epoch = share.writer.epochs().latest().unwrap_or(LeaderEpoch(0));
             batch::stamp(&mut item.bytes, base, epoch);
@@ -402,7 +404,7 @@ fn lock_and_assign<'l>(
             };
             share.bytes.extend_from_slice(&item.bytes);
             share.headers.push(*header);
-            share.last = (write, at);
+            share.last_item = (write, at);
         }
     }
     Ok(shares)
@@ -416,9 +418,9 @@ fn find_tails(shares: &mut [&mut Share<'_>], rank: Rank) -> Outcome<()> {
     };
     let health = first.log.dir_health();
     let own_bytes: u64 = shares.iter().map(|share| share.bytes.len() as u64).sum();
-    let journal_share = health.space().journal_bytes() / JOURNAL_PER_CARRIED_BYTE;
+    let journal_limit = health.space().journal_bytes() / JOURNAL_PER_CARRIED_BYTE;
     let mut carry_bytes_left = CARRIED_BYTES_MAX
-        .min(journal_share)
+        .min(journal_limit)
         .saturating_sub(own_bytes);
     if rank != Rank::Plain || health.is_full() {
         carry_bytes_left = 0;
@@ -451,7 +453,7 @@ impl Claim {
         };
         let health = first.log.dir_health();
         // A lack of space in the directory is attributed to an item of the first share.
-        let at = first.last;
+        let at = first.last_item;
         let mut request = Request {
             rank,
             ..Request::default()

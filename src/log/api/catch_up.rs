@@ -79,12 +79,15 @@ impl Log {
         if batches.is_empty() {
             return Ok(CopyStep::CaughtUp);
         }
-        // The clock does not advance during a copy, so it would not roll by age. It rolls where the source has, to expire as that would.
+        // A log that rolls by the clock would never roll by age during a quick copy. So the copy rolls where the source has rolled, and its
+        // segments then expire at the same times.
         if config.rules.rolls_by_clock && config.stated_retention_ms().is_some() {
             let segments = source.segments();
-            let holder = segments.floor(header.map_or(from, |header| header.base_offset));
-            let starts_segment = holder.is_some_and(|segment| own_end <= segment.base_offset());
-            if starts_segment && self.ends().0.position > 0 {
+            let source_segment = segments.floor(header.map_or(from, |header| header.base_offset));
+            let starts_segment =
+                source_segment.is_some_and(|segment| own_end <= segment.base_offset());
+            let has_active_batches = self.ends().0.position > 0;
+            if starts_segment && has_active_batches {
                 self.roll_for_upkeep()?;
             }
         }

@@ -13,6 +13,7 @@ use crate::io::thread::map_in_parallel;
 use crate::log::{Log, PropertiesFile};
 use crate::types::Offset;
 
+/// The most threads that sync logs in parallel.
 const SYNC_THREADS_MAX: usize = 64;
 
 impl Log {
@@ -37,7 +38,8 @@ impl Log {
         Self::start_flushes(logs.iter());
         let mut outcomes = Vec::with_capacity(logs.len());
         while let Some(log) = logs.get(outcomes.len()) {
-            if outcomes.len() + 1 < logs.len() && log.local.shared().overlaps_syncs() {
+            let has_several_left = outcomes.len() + 1 < logs.len();
+            if has_several_left && log.local.shared().overlaps_syncs() {
                 let rest: Vec<_> = (outcomes.len()..logs.len()).collect();
                 let run = |&at: &usize| flush(at, &logs[at]);
                 outcomes.extend(map_in_parallel("klog-sync", SYNC_THREADS_MAX, &rest, run));
@@ -123,8 +125,8 @@ impl Log {
         self.flusher.sync_if_new()
     }
 
-    /// Call this before reporting that the log's stored configuration is durable. The process that last owned the log may have replaced
-    /// the file, and been killed before it synced the directory.
+    /// Syncs the partition directory if the previous owner may have left it unsynced: it may have replaced a file, and been killed before
+    /// the sync. Call this before reporting that the stored configuration is durable.
     pub(crate) fn sync_inherited_dir(&self) -> Result<()> {
         self.flusher.sync_inherited_dir()
     }
@@ -173,7 +175,8 @@ impl Log {
         self.flusher.roll()
     }
 
-    /// Rolls a compacted log whose active segment should not wait for an append. Returns whether it rolled.
+    /// Rolls a compacted log without waiting for an append, if its first record is due for compaction or its roll size has shrunk. Returns
+    /// whether it rolled.
     pub(crate) fn roll_if_overdue(&self) -> Result<bool> {
         let is_overdue = self.writer.lock().is_roll_overdue(&self.config())?;
         if is_overdue {

@@ -58,14 +58,14 @@ impl Log {
 }
 
 impl Frozen<'_> {
-    /// Whether a replay of the log's batches could miss a producer, because records are deleted.
+    /// Whether the log may know *deleted producers*: those whose batches are all deleted, so that replaying the copy would miss them.
     pub(crate) fn may_have_deleted_producers(&self) -> bool {
         self.log.start_offset() > Offset::ZERO
             && self.log.writer.lock_even_if_frozen().needs_first_snapshot()
     }
 
-    /// Replaces the snapshots of the copy in `dir` by one at its `first_base`, with the producers whose batches are all below that. The
-    /// copy's own snapshots lack them. Call it before [`Self::write_state`].
+    /// Passes the deleted producers on to the copy in `dir`, whose own snapshots lack them. If there are any, replaces those snapshots with
+    /// one at `first_base`, the base offset of the copy's first segment. Call it before [`Self::write_state`].
     pub(crate) fn write_deleted_producers(
         &self,
         fs: &dyn FileSystem,
@@ -95,7 +95,8 @@ impl Frozen<'_> {
         let writer = self.log.writer.lock_even_if_frozen();
         let epochs = epoch_checkpoint::write(writer.epochs().entries());
         replace_file(fs, &dir.join(epoch_checkpoint::FILE), &epochs)?;
-        // The producer snapshot would be at the offset `end`. Loading uses one at the log start offset only for its producers.
+        // The log has no readable record, so the snapshot would be at the log start offset. Loading uses such a snapshot only to restore
+        // deleted producers, which this log does not need.
         if end <= self.log.start_offset() && !writer.needs_first_snapshot() {
             return Ok(());
         }

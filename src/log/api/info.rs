@@ -187,14 +187,16 @@ impl Log {
     pub fn readable_end(&self, isolation: Isolation) -> Offset {
         let (mut end, mut watermarks) = self.ends();
         if isolation == Isolation::Decided && watermarks.first_undecided.is_some() {
-            // During a truncation no offset is decided. It holds this lock until the transactions are known again.
+            // A running truncation publishes the log start offset as the limit, as if a transaction were open there. Wait for its lock,
+            // which it holds until the real transactions are known again.
             let _writer = self.writer.lock();
             (end, watermarks) = self.ends();
         }
         isolation.limit(end, watermarks)
     }
 
-    /// Returns where a reader starts that wants only new records. Those after an open transaction are not new.
+    /// Returns the start offset for a reader that wants only new records. With the default isolation that is the log end offset, even if an
+    /// open transaction stops readers earlier, because the records in between exist already.
     pub(crate) fn latest_offset(&self, isolation: Isolation) -> Offset {
         match isolation {
             Isolation::Decided => self.end_offset(),
@@ -202,7 +204,7 @@ impl Log {
         }
     }
 
-    /// Fails if an open transaction stops a reader with the default isolation at `position`.
+    /// Fails with WOULD_BLOCK if an open transaction stops a reader with the default isolation, [`Isolation::Decided`], at `position`.
     #[cold]
     pub(crate) fn check_decided(&self, position: Offset) -> Result<()> {
         let writer = self.writer.lock();

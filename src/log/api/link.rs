@@ -87,13 +87,14 @@ pub(crate) struct Link {
     owner: OnceLock<Arc<dyn OwnerDirs>>,
     /// Whether the log has reported an append of expired records.
     has_reported_expired: AtomicBool,
-    /// Allocated at its first use, because most logs never need it.
+    /// Which tombstones compaction has removed (`tombstones.rs`). Allocated at its first use, because most logs never need it.
     removals: OnceBox<Removals>,
     /// The last write that found no space.
     refused: Mutex<Option<Box<Refused>>>,
 }
 
 impl Log {
+    /// Remembers a write that found no space, so that [`Self::free_space`] can free space for it later.
     pub(crate) fn note_refusal(&self, refused: Refused) {
         *self.link.refused.lock() = Some(Box::new(refused));
     }
@@ -107,13 +108,14 @@ impl Log {
         self.link.removals.get_or_init(Box::default)
     }
 
-    pub(super) fn known_removals(&self) -> Option<&Removals> {
+    pub(super) fn tombstone_removals_if_any(&self) -> Option<&Removals> {
         self.link.removals.get()
     }
 
-    /// Reports the first append whose `newest` record has expired already. The caller holds no lock.
+    /// Warns, once for each log, if even the `newest` record of an append is older than a stated `retention.ms`. A store gives that warning
+    /// itself. The caller holds no lock.
     #[inline]
-    pub(super) fn check_age(&self, newest: TimestampMs, config: &LogConfig) {
+    pub(super) fn report_if_expired(&self, newest: TimestampMs, config: &LogConfig) {
         if let Some(limit_ms) = config.retention_ms
             && newest.is_some()
             && self.now().0.saturating_sub(newest.0) > limit_ms
@@ -125,6 +127,7 @@ impl Log {
         }
     }
 
+    /// Connects the log to the committed positions of its groups, and makes the next append rewind those that are beyond the log end.
     pub(crate) fn link_consumers(&self, consumers: Arc<dyn Consumers>) {
         self.link.consumers.get_or_init(|| consumers);
         self.link.needs_rewind.store(true, Ordering::SeqCst);
@@ -179,6 +182,7 @@ impl Log {
         self.link.listener.get_or_init(|| listener);
     }
 
+    /// Calls a hook of the manager. Returns `None` if the log has no manager.
     #[cold]
     pub(super) fn notify_listener<T>(&self, call: impl FnOnce(&dyn LogListener) -> T) -> Option<T> {
         self.link.listener.get().map(|listener| call(&**listener))
@@ -190,7 +194,7 @@ impl Log {
         self.link.needs_preparation.load(Ordering::SeqCst)
     }
 
-    /// Must succeed before each append. The caller holds no lock.
+    /// Runs the work that must precede an append: rewinding positions after loading, and urgent retention. The caller holds no lock.
     #[inline]
     pub(super) fn prepare_append(&self) -> Result<()> {
         if self.needs_preparation() {
@@ -211,8 +215,8 @@ impl Log {
         }
     }
 
-    /// Makes all appends wait for retention if the log has no space for another segment within its bound. A roll calls this under the
-    /// append lock, or other threads would fill the new segment first.
+    /// Makes all appends wait for retention if another segment would take the log too far beyond `retention.bytes`. A roll calls this under
+    /// the append lock, or other threads would fill the new segment first.
     #[cold]
     pub(crate) fn check_size(&self, config: &LogConfig) {
         if config.rules.retains_on_roll && config.needs_retention_at(self.size_bytes()) {
@@ -303,7 +307,7 @@ impl Log {
         };
         let start = self.start_offset();
         let end = self.end_offset();
-        let first_end = self
+        let first_segment_end = self
             .segments()
             .from_floor(start)
             .get(1)
@@ -312,7 +316,7 @@ impl Log {
         for group in &self.config().retention_groups {
             let position = consumers.durable_position(self, group).ok().flatten();
             slowest = slowest.min(position.unwrap_or(start));
-            if slowest < first_end {
+            if slowest < first_segment_end {
                 return start;
             }
         }
@@ -362,7 +366,7 @@ impl Log {
 
     /// Adds to a metric the offsets that were just deleted although a group in `klog.retention.groups` had not consumed them. Each call
     /// that may raise the log start offset must pass its `outcome` through here, even a failure. `outcome` is returned unchanged.
-    pub(super) fn count_unread<T>(&self, outcome: T) -> T {
+    pub(super) fn count_deleted_unread<T>(&self, outcome: T) -> T {
         if let Some(deleted) = self.published.take_passed()
             && let Some(consumers) = self.link.consumers.get()
         {

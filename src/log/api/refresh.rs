@@ -1,5 +1,9 @@
-//! The methods that refresh a read-only log. `read_only/mod.rs` has the refresh itself, and `read_only/watch.rs` explains the [`Versions`]
-//! that let it skip work.
+//! The methods that refresh a read-only log. `read_only/mod.rs` has the refresh itself.
+//!
+//! To let a refresh skip work, the log's files are *watched* with inotify (`read_only/watch.rs`). The events become [`Versions`]: numbers
+//! that change with the entries of the partition directory, with those of its `parent` (the log directory, which has the checkpoint files),
+//! and with the active segment. A version of 0 means unknown. [`AsOf::Now`] reads the pending events first, which is called a *check*.
+//! [`AsOf::LastCheck`] uses only the events that were already read.
 //!
 //! A refresh is started by the log's manager, by a thread that waits for records, or by a read that has met outdated state.
 
@@ -38,6 +42,7 @@ impl Log {
         self.catch_up_as_of(AsOf::Now)
     }
 
+    /// As [`Self::catch_up_with_owner`]. `as_of` says whether to check for events first.
     fn catch_up_as_of(&self, as_of: AsOf) -> Result<()> {
         self.check_open()?;
         let Some(refresher) = &self.refresher else {
@@ -46,9 +51,13 @@ impl Log {
         // The checkpoints need not be read again if no entry of the log directory or the partition directory has changed since the last
         // complete refresh.
         let versions = refresher.versions(as_of);
-        let are_checkpoints_current = versions
-            .zip(refresher.last_versions())
-            .is_some_and(|(now, then)| now.parent == then.parent && now.has_entries_of(&then));
+        let are_checkpoints_current =
+            versions
+                .zip(refresher.last_versions())
+                .is_some_and(|(now, then)| {
+                    let is_partition_dir_unchanged = now.has_entries_of(&then);
+                    now.parent == then.parent && is_partition_dir_unchanged
+                });
         let stored = match self.owner_dirs() {
             Some(dirs) if !are_checkpoints_current => Some(dirs.stored(self)?),
             _ => None,
@@ -112,22 +121,23 @@ impl Log {
         })
     }
 
-    /// Whether a refresh with these checkpoints is known to change nothing, as of the last check for file system notices.
+    /// Whether a refresh with these checkpoints is known to change nothing, as of the last check for events.
     pub(crate) fn is_current(&self, stored: &Stored) -> bool {
         self.refresher
             .as_ref()
             .is_some_and(|refresher| refresher.is_current(stored))
     }
 
-    /// Returns the versions of a watched log's files, as of the last check for file system notices.
+    /// Returns the versions of a watched log's files, as of the last check for events.
     pub(crate) fn known_versions(&self) -> Option<Versions> {
         self.refresher.as_ref()?.watch()?.versions(AsOf::LastCheck)
     }
 
-    /// Starts to watch the files of a read-only log if possible, and returns their versions.
+    /// Starts to watch the files of a read-only log at once, which otherwise happens only after a few refreshes. Returns their versions, or
+    /// `None` if they cannot be watched.
     pub(crate) fn watch_files(&self, as_of: AsOf) -> Option<Versions> {
         let refresher = self.refresher.as_ref()?;
-        refresher.skip_watch_delay();
+        refresher.watch_from_next_call();
         refresher.versions(as_of)
     }
 

@@ -42,7 +42,7 @@ impl Log {
             // Warn if a group in `klog.retention.groups` loses records that it has not consumed. The warning gives the size limit as the
             // cause, because by default retention by age keeps such records (`link.rs`).
             self.warn_of_unconsumed(expired.log_start, "retention.bytes");
-            self.count_unread(self.remover.begin_retention(&expired))?;
+            self.count_deleted_unread(self.remover.begin_retention(&expired))?;
         }
         Ok(expired.segments > 0)
     }
@@ -65,11 +65,12 @@ impl Log {
     /// which never falls. Fails with OFFSET_OUT_OF_RANGE if `before` is negative or above the high watermark.
     #[doc(hidden)]
     pub fn delete_records(&self, before: Offset) -> Result<Offset> {
-        self.count_unread(self.remover.delete_records(self.deletion_target(before)))?;
+        self.count_deleted_unread(self.remover.delete_records(self.deletion_target(before)))?;
         Ok(self.start_offset())
     }
 
-    /// In Kafka -1 stands for the high watermark. Otherwise it is refused, because it is also what a group without a commit has.
+    /// Resolves the offset of a DeleteRecords call. With `klog.defaults=kafka`, -1 stands for the high watermark. Otherwise -1 stays, and
+    /// is refused later: it is also the position of a group without a commit, so a caller could pass it by mistake.
     pub(crate) fn deletion_target(&self, before: Offset) -> Offset {
         if before == Offset::NONE && self.config().rules.has_kafka_semantics {
             return self.high_watermark();
@@ -105,18 +106,20 @@ impl Log {
         Err(error.at_offset(first))
     }
 
-    /// Returns an offset that the batches still reach after a truncation to `target`: their end, if that is cheap to find.
+    /// Returns a lower bound for the offset after the last batch that a truncation to `target` keeps. It is exact if that batch directly
+    /// precedes the first removed one. Otherwise it is the base offset of the segment that holds `target`.
     pub(crate) fn end_after_truncation(&self, target: Offset) -> Result<Offset> {
         let start_of_batch = |offset| match self.consistently(|| self.reader.start_of_batch(offset))
         {
             Err(e) if e.is_corrupt_data() => Ok(None),
             found => found.map(Some),
         };
-        if let Some(first) = start_of_batch(target)? {
-            let first = first.min(target);
+        if let Some(first_removed) = start_of_batch(target)? {
+            let first_removed = first_removed.min(target);
             // Compaction may have left no batch at the offset before the first removed one.
-            if start_of_batch(first + -1)?.is_some_and(|previous| previous < first) {
-                return Ok(first);
+            if start_of_batch(first_removed + -1)?.is_some_and(|previous| previous < first_removed)
+            {
+                return Ok(first_removed);
             }
         }
         let segments = self.segments();
@@ -188,13 +191,14 @@ impl Log {
             // The free space that the directory keeps for this log depends on its largest segment, which the swap may have changed.
             self.writer.lock().update_demand();
         } else if self.config().rules.has_prompt_upkeep {
-            // The bound of `retention.bytes` likewise has space for the copy of only one group.
+            // A log that keeps close to `retention.bytes` also has space for only one copy, so remove the files that are due now.
             let _ = self.remove_due(self.local.clock().monotonic());
         }
         Ok(())
     }
 
-    /// As [`Self::replace_segments`], for segments that stay in place.
+    /// As [`Self::replace_segments`], for segments that the cleaner leaves in place: makes sure that they are durable and still in the log,
+    /// because they are about to count as clean.
     pub(crate) fn keep_segments(
         &self,
         kept: &[Arc<Segment>],
@@ -203,7 +207,7 @@ impl Log {
         self.remover.keep_segments(kept, truncations)
     }
 
-    /// Whether the directory has a size limit, or is on the disk of a store.
+    /// Whether klog budgets the space of the directory: it has a size limit, or is on the disk of a store.
     pub(crate) fn accounts_for_space(&self) -> bool {
         self.local.health().space().any_budget().is_some()
     }
@@ -266,7 +270,7 @@ impl Log {
 
     /// Removes the oldest segment at once, on a full disk, if it is closed and ends at or below `limit`.
     pub(crate) fn remove_oldest(&self, limit: Offset) -> Result<Option<Deleted>> {
-        self.count_unread(self.remover.remove_oldest(limit))
+        self.count_deleted_unread(self.remover.remove_oldest(limit))
     }
 
     /// Drops the closed segments of a deleted log. Their memory-mapped indexes would otherwise stay allocated while a handle is open.

@@ -69,6 +69,7 @@ impl Losses {
         Self(Cell::new(admitted.is_some_and(|write| write.has_losses)))
     }
 
+    /// Records that unread records were deleted for the write.
     pub(crate) fn note(&self) {
         self.0.set(true);
     }
@@ -273,17 +274,17 @@ impl Log {
         let segments = all.from_floor(start);
         // The bytes of the first segment that are below the log start offset, and are not copied. If no batch is found at or after that
         // offset, the whole segment counts.
-        let deleted = segments.first().map_or(0, |first| {
+        let deleted_bytes = segments.first().map_or(0, |first| {
             let position = first.position_of(start, first.size_bytes());
             position.ok().flatten().unwrap_or(first.size_bytes())
         });
         let sizes = segments.iter().map(|segment| segment.size_bytes());
-        let bytes = sizes.clone().sum::<u64>().saturating_sub(deleted);
+        let bytes = sizes.clone().sum::<u64>().saturating_sub(deleted_bytes);
         // The headroom for rewrites must fit the copy's largest segment. The copy divides an oversized segment between its batches, so only
-        // a segment with a single batch keeps its size. The first segment is not copied whole if `deleted > 0`, so it is skipped.
+        // a segment with a single batch keeps its size. The first segment is not copied whole if `deleted_bytes > 0`, so it is skipped.
         let unsplittable = segments
             .iter()
-            .skip(usize::from(deleted > 0))
+            .skip(usize::from(deleted_bytes > 0))
             .filter(|segment| !segment.has_several_batches());
         let largest = unsplittable
             .map(|segment| segment.size_bytes())

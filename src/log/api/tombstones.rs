@@ -26,13 +26,15 @@ pub(super) struct Removals(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
+    /// The latest *removal*: the last offset and the time that the cleaner has stored.
     latest: Option<RemovedTombstones>,
     /// For each group that has resumed or committed, the latest removal that it knows of.
     checked: BTreeMap<String, Option<RemovedTombstones>>,
 }
 
 impl Log {
-    /// Whether the log keeps track of removed tombstones. A queue removes only what its groups have finished.
+    /// Whether the log keeps track of removed tombstones. A log that follows Kafka does not, and neither do the internal topics of offsets
+    /// and timers. A queue need not, because it removes only what its groups have finished.
     pub(crate) fn reports_removed_tombstones(&self) -> bool {
         let rules = self.config().rules;
         !rules.follows_kafka
@@ -49,10 +51,11 @@ impl Log {
         Ok(removed)
     }
 
+    /// Records `removed` as the latest removal, unless a later one is known.
     pub(crate) fn remember_removed_tombstones(&self, removed: Option<RemovedTombstones>) {
         let Some(removed) = removed else { return };
         let mut removals = self.removals().0.lock();
-        // A reader of the file may have been overtaken by the cleaner.
+        // The cleaner may have recorded a later removal since the caller read the file.
         if removals
             .latest
             .is_none_or(|known| known.time <= removed.time)
@@ -84,9 +87,10 @@ impl Log {
         if is_known { None } else { removals.latest }
     }
 
-    /// The time for a commit of `position` by `group`.
+    /// Returns the time to store with a commit of `position` by `group`. If the group may have missed tombstones and does not know it yet,
+    /// that is the time of the removal, so that it still fails when it resumes. Otherwise it is after that time.
     pub(crate) fn commit_time(&self, group: &str, position: Offset) -> TimestampMs {
-        let Some(removals) = self.known_removals() else {
+        let Some(removals) = self.tombstone_removals_if_any() else {
             return self.now();
         };
         let removals = removals.0.lock();

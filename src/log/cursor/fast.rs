@@ -140,7 +140,7 @@ impl Cursor {
         self.decoded.clear();
         self.returned = 0;
         let mut packed = Packed::default();
-        if self.next_batch_at >= self.filled && !self.fill_and_check(max)? {
+        if self.next_batch_at >= self.filled && !self.fill_checking_tombstones(max)? {
             // Only the general path resets an inner bound, and reports an open transaction.
             let is_at_end = self.inner_bound.is_none() && !self.is_stopped_by_txn;
             return Ok(is_at_end.then_some(packed));

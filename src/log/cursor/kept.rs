@@ -1,4 +1,4 @@
-//! Lets a get reuse the batch that the cursor has already read, verified and perhaps decompressed.
+//! Lets a *get*, the read of one record by its offset, reuse the batch that the cursor has already read, verified and perhaps decompressed.
 //!
 //! The result must be the same as that of a new read. So the batch is reused only if the log has removed no record since it was read,
 //! and if the log start offset and the cursor's isolation still allow the record to be read.

@@ -55,7 +55,7 @@ pub struct CursorOptions {
 }
 
 impl CursorOptions {
-    /// The default options, but for all stored records, whatever has become of their transactions.
+    /// The default options, except that the records of open and aborted transactions are returned too.
     #[doc(hidden)]
     #[must_use]
     pub fn stored() -> Self {
@@ -92,14 +92,14 @@ pub struct Cursor {
     filled: usize,
     /// The size that the last read requested; 0 if there was no read since the last seek.
     last_read_bytes: usize,
-    /// The size of the last batch that a point read has fetched, as an estimate for the next one.
+    /// The size of the batch that the last *point read* has fetched, as an estimate for the next one. Such a read fetches a single batch.
     last_point_bytes: usize,
     /// The position in `buffer` of the next batch to decode. Setting it to `filled` discards the rest of the buffer.
     next_batch_at: usize,
     decoder: RecordDecoder,
     /// Recognizes the batches of aborted transactions, if the isolation skips them.
     aborted: Aborted,
-    /// Whether an open transaction has kept the last read empty, with [`Isolation::Decided`].
+    /// Whether the last read was empty because the default isolation, [`Isolation::Decided`], stops at the first open transaction.
     is_stopped_by_txn: bool,
     /// The batch whose records are only partly decoded.
     current: Option<CurrentBatch>,
@@ -119,18 +119,20 @@ pub struct Cursor {
     buffer_origin: (Offset, u64),
     /// Whether the corruption that acts as the log end has been reported (see [`Self::corruption_ends_log`]).
     has_reported_end: bool,
-    /// The truncation counter of the log for which the position and the read-ahead are valid.
+    /// The log's truncation counter, which changes with each truncation, for which the position and the read-ahead are valid.
     truncations: u64,
-    /// The rewrite counter of the log before `buffer` was filled.
+    /// The log's count of *rewrites* (replacements of closed segments, as by compaction) before `buffer` was filled. If it has changed, the
+    /// buffer may have records that were removed since.
     rewrites: u64,
     /// A copy of `truncations` that another thread can read. When a consumer of a read-only log commits an offset, the copy shows whether
     /// its cursor has seen the latest truncation.
     shared_truncations: Option<SharedTruncations>,
-    /// Present for the cursor of a consumer group.
+    /// Detects that compaction has removed tombstones which the cursor has not read. Present for the cursor of a consumer group.
     tombstones: Option<Box<TombstoneWatch>>,
     /// See [`Self::skipped`].
     skipped: u64,
-    /// Set only for a read-only log. The refresh does nothing unless that is a consumer's log.
+    /// Whether the cursor asks for a refresh at the log end. Set only for a read-only log, and without effect unless that is a consumer's
+    /// log.
     refreshes_at_end: bool,
 }
 
@@ -325,8 +327,13 @@ impl Cursor {
     ///
     /// With the default isolation, a call fails with WOULD_BLOCK while an open transaction keeps the cursor from the next records.
     pub fn next_records(&mut self, max: usize) -> Result<RecordSlice<'_>> {
-        while self.next_readable(max)?.is_empty() && max > 0 && self.is_stopped_by_txn {
-            // Otherwise the transaction has just ended, or a truncation has held the read back.
+        loop {
+            let is_empty = self.next_readable(max)?.is_empty();
+            let is_held_back = is_empty && max > 0 && self.is_stopped_by_txn;
+            if !is_held_back {
+                break;
+            }
+            // This fails if the transaction is still open. If it has just ended, or a running truncation was the real cause, read again.
             self.log.check_decided(self.next)?;
         }
         Ok(self.given_last())
@@ -360,10 +367,11 @@ impl Cursor {
         while self.decoded.len() < max && self.decoder.inflated().len() < INFLATED_BYTES_MAX {
             if self.current.is_none() && self.next_batch_at >= self.filled {
                 // Decoded records point into the buffer, so it must not be refilled while there are any.
-                if !self.decoded.is_empty() || !self.fill_and_check(max)? {
+                if !self.decoded.is_empty() || !self.fill_checking_tombstones(max)? {
                     break;
                 }
             }
+            // Try the fast path for whole *plain* batches, which are uncompressed and not transactional. It returns whether it decoded any.
             if self.current.is_none() && self.decode_plain_batches(max) {
                 continue;
             }

@@ -1,4 +1,6 @@
 //! Makes the cursor of a consumer group fail once if compaction removes a tombstone ahead of it. `log/api/tombstones.rs` has the rule.
+//!
+//! A *removal* is the record that the cleaner stores before it removes tombstones: their last offset, and the time.
 
 use super::Cursor;
 use crate::error::{Error, Result};
@@ -11,9 +13,10 @@ pub(super) struct TombstoneWatch {
     /// The latest removal, while the group has not been checked against it. That waits for as long as the cursor is beyond the
     /// tombstones, because the group may still seek or commit below them.
     unchecked: Option<RemovedTombstones>,
+    /// The latest removal when the log was last asked.
     known: Option<RemovedTombstones>,
-    /// [`Cursor::changes`] before `known` was read. A removal is stored before it changes those.
-    changes: (u64, u64),
+    /// [`Cursor::counters`] before `known` was read. The cleaner stores a removal before they change, so none is missed.
+    counters: (u64, u64),
 }
 
 impl Cursor {
@@ -22,24 +25,25 @@ impl Cursor {
         if !self.log.reports_removed_tombstones() {
             return Ok(None);
         }
-        let changes = self.changes();
+        let counters = self.counters();
         let known = self.log.read_removed_tombstones()?;
         self.log.note_checked_tombstones(group, known);
         self.tombstones = Some(Box::new(TombstoneWatch {
             group: group.to_owned(),
             unchecked: None,
             known,
-            changes,
+            counters,
         }));
         Ok(known)
     }
 
+    /// Makes the next call for records return `error`.
     pub(crate) fn fail_next_read(&mut self, error: Error) {
         self.deferred_error = Some((error, self.position()));
     }
 
     /// The log's counters of rewrites and truncations. A read-only log may apply its owner's compaction as either.
-    fn changes(&self) -> (u64, u64) {
+    fn counters(&self) -> (u64, u64) {
         let published = &self.log.published;
         (published.rewrite_count(), published.truncations())
     }
@@ -48,16 +52,16 @@ impl Cursor {
     /// because the cursor may be closed before it returns them. At offset 0 it only drops what it has read ahead, which may be a value
     /// whose tombstone is gone.
     pub(super) fn check_tombstones(&mut self, position: Offset) -> Result<()> {
-        let changes = self.changes();
+        let counters = self.counters();
         let Some(watch) = &mut self.tombstones else {
             return Ok(());
         };
-        if watch.changes != changes {
+        if watch.counters != counters {
             let latest = self.log.read_removed_tombstones()?;
             if latest != watch.known {
                 watch.unchecked = latest;
             }
-            (watch.known, watch.changes) = (latest, changes);
+            (watch.known, watch.counters) = (latest, counters);
         }
         let Some(removed) = watch
             .unchecked
@@ -77,15 +81,17 @@ impl Cursor {
         }
     }
 
-    /// As [`Self::fill`], but fails without advancing if a removal has overlapped the read.
+    /// Fills the buffer as [`Self::fill`] does, and returns whether there were any batches. Fails without advancing if compaction has
+    /// removed unread tombstones meanwhile.
     #[inline]
-    pub(super) fn fill_and_check(&mut self, max_records: usize) -> Result<bool> {
+    pub(super) fn fill_checking_tombstones(&mut self, max_records: usize) -> Result<bool> {
         if self.tombstones.is_none() {
             return self.fill(max_records);
         }
         self.fill_until_checked(max_records)
     }
 
+    /// The part of [`Self::fill_checking_tombstones`] for a consumer group's cursor.
     fn fill_until_checked(&mut self, max_records: usize) -> Result<bool> {
         loop {
             let from = self.next;
@@ -96,8 +102,9 @@ impl Cursor {
                 self.next = from;
                 return Err(error);
             }
-            // Otherwise the check has dropped the buffer.
-            if !is_filled || self.filled > 0 {
+            // At offset 0 the check drops the buffer instead of failing, and the read is repeated.
+            let was_dropped = is_filled && self.filled == 0;
+            if !was_dropped {
                 return Ok(is_filled);
             }
         }

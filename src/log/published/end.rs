@@ -50,8 +50,8 @@ pub struct Watermarks {
     pub high_watermark: Offset,
     /// The first offset of the oldest transaction that is still open, or whose marker is at or above the high watermark.
     pub first_unstable: Option<Offset>,
-    /// The first offset of the oldest transaction that is still open. A log with Kafka's calls has none, because its default readers
-    /// do not stop there.
+    /// The first offset of the oldest transaction that is still open, where readers with the default isolation stop. Always `None` with
+    /// `klog.defaults=kafka`, because they then read up to the log end offset.
     pub first_undecided: Option<Offset>,
 }
 

@@ -69,8 +69,8 @@ pub(crate) struct Published {
     /// The highest recovery point that may be checkpointed while files are spilled. A crash loses those files, and recovery rebuilds them
     /// only from the checkpointed recovery point on.
     checkpoint_limit: AtomicI64,
-    /// The highest recovery point that may be checkpointed from the start of a truncation until the writer history has its gap. A recovery
-    /// point after the last batch would otherwise prove a loss.
+    /// The highest recovery point that may be checkpointed during a truncation. A truncation can leave offsets without records before the
+    /// log end. Until the writer history records that gap, a recovery point beyond the last batch would look like lost records.
     truncation_limit: AtomicI64,
     /// Whether the application sets the high watermark. Otherwise it follows the log end offset, because klog is the only replica.
     is_watermark_manual: AtomicBool,
@@ -259,7 +259,7 @@ impl Published {
         point
     }
 
-    /// Limits [`Self::stored_recovery_point`] for a truncation. `Offset::MAX` ends that.
+    /// Caps [`Self::stored_recovery_point`] at `limit` during a truncation. `Offset::MAX` removes the cap.
     pub(super) fn limit_for_truncation(&self, limit: Offset) {
         self.truncation_limit.store(limit.0, SeqCst);
     }
@@ -275,7 +275,7 @@ impl Published {
         self.is_watermark_manual.load(SeqCst)
     }
 
-    /// The caller holds the append lock.
+    /// Sets whether the application moves the high watermark. The caller holds the append lock.
     pub(super) fn set_watermark_manual(&self, is_manual: bool) {
         self.is_watermark_manual.store(is_manual, SeqCst);
     }
@@ -286,7 +286,7 @@ impl Published {
         let checkpointed = checkpointed
             .unwrap_or(Offset::ZERO)
             .max(self.start_offset());
-        // Otherwise the current high watermark is already the value to resume from.
+        // Only a lower value needs to be kept. In any other case the current high watermark is the value to resume from.
         if checkpointed < watermarks.high_watermark {
             *self.loaded_watermark.lock() = Some(LoadedWatermark {
                 checkpointed,

@@ -128,6 +128,7 @@ impl WaitList {
         }
     }
 
+    /// Removes the waiters whose condition holds or whose offset was truncated, and wakes them outside the lock.
     #[cold]
     fn wake_due(&self, log: &Published) {
         let due = {

@@ -94,10 +94,11 @@ impl Reader {
             return Ok(());
         };
         let last_before = segment.base_offset() + -1;
-        let is_first = offset == segment.base_offset()
+        // Compaction may have removed a segment's first records, so its first batch can be above its base offset.
+        let starts_segment = offset == segment.base_offset()
             || self.local.config().cleanup_policy.compact
                 && segment.position_of(offset, end.bytes_of(segment))? == Some(0);
-        if is_first
+        if starts_segment
             && last_before >= self.published.start_offset()
             && let Some(previous) = segments.floor(last_before)
             && let Step::Corrupt(lost) =
@@ -108,6 +109,7 @@ impl Reader {
         Ok(())
     }
 
+    /// The search of [`Self::find_timestamp`]: tries each segment from the first whose largest timestamp reaches `target`.
     fn search_by_time(
         &self,
         segments: &SegmentList,

@@ -2,7 +2,8 @@
 //!
 //! A read works on the log end and the segment list that the writer has *published* for readers, and returns batches of one segment.
 //! Each call is a single attempt: if the log was truncated meanwhile, the caller repeats it. A *committed read* is one with
-//! [`Isolation::TxnCommitted`]. Implements tests/spec/log.md 2.12 and 5.1-5.5.
+//! [`Isolation::TxnCommitted`]. The default, [`Isolation::Decided`], stops at the first open transaction and ignores the high watermark.
+//! Implements tests/spec/log.md 2.12 and 5.1-5.5.
 //!
 //! A read ends in one of two ways. [`ReadCut::BehindBatch`], the default, ends it after a whole batch. [`ReadCut::AtMaxBytes`] reproduces
 //! Kafka's fetch: it may end inside a batch, and it reports a segment and a position even if it returns nothing.
@@ -71,7 +72,7 @@ impl Reader {
             return Ok(empty);
         };
         let (mut found, has_txns) = read_segment(&place, buffer, options, &empty)?;
-        let mut upto = found.next_offset;
+        let mut aborted_upto = found.next_offset;
         let lists_aborted = match options.isolation {
             Isolation::TxnCommitted => {
                 let read_upto = found.position + found.bytes as u64;
@@ -79,21 +80,24 @@ impl Reader {
                 // As in Kafka, the aborted transactions are listed up to an upper bound of the offsets read, not up to the exact end.
                 let bound = committed::upper_bound(segments, &place.segment, read_upto, *end)?;
                 // A corrupt index entry must not hide an aborted transaction.
-                upto = bound.max(upto);
-                found.aborted_upto = upto;
+                aborted_upto = bound.max(aborted_upto);
+                found.aborted_upto = aborted_upto;
                 true
             }
             Isolation::Decided => has_txns && !self.local.config().rules.has_kafka_semantics,
             Isolation::LogEnd | Isolation::HighWatermark => false,
         };
         if lists_aborted && let Some(aborted) = aborted {
-            // The audit may scan segments, so it is done only for transactional batches.
+            // Checking the transaction indexes against the log may scan segments, so it is done only for transactional batches.
             let mut corrections = Corrections::default();
             if has_txns {
                 corrections = self.index_corrections(&place.segments, start..found.next_offset)?;
             }
-            *aborted =
-                committed::overlapping(&place.segments, start..upto, &corrections.disproved)?;
+            *aborted = committed::overlapping(
+                &place.segments,
+                start..aborted_upto,
+                &corrections.disproved,
+            )?;
             aborted.extend(corrections.missing);
         }
         Ok(found)
@@ -156,7 +160,7 @@ impl Reader {
             let error = self.local.error(ErrorKind::OffsetOutOfRange, text);
             return Err(error.at_offset(start));
         }
-        let upper = options.isolation.limit(end, watermarks);
+        let readable_upto = options.isolation.limit(end, watermarks);
         let empty = ReadResult {
             bytes: 0,
             batches: 0,
@@ -172,11 +176,11 @@ impl Reader {
             position: 0,
             is_first_larger: false,
         };
-        if start >= upper {
+        if start >= readable_upto {
             // There is nothing to read. That is an error if corruption has ended a read-only log early, or has destroyed the marker of
             // the transaction at which the read stops.
             self.published.check_not_blocked()?;
-            if upper < watermarks.high_watermark {
+            if readable_upto < watermarks.high_watermark {
                 self.check_no_lost_marker()?;
             }
             let empty = with_position(start, empty, end, &segments, options.cut)?;
@@ -187,20 +191,20 @@ impl Reader {
         let ahead = buffer.get_mut(..ahead).unwrap_or_default();
         let from_floor = segments.from_floor(start);
         // Where the next read starts if this one finds no batch.
-        let mut next_offset = upper;
+        let mut next_offset = readable_upto;
         for (i, segment) in from_floor.iter().enumerate() {
-            // A segment from `upper` on has nothing to read. Only `AtMaxBytes` searches it, for the position that Kafka reports.
-            let is_above = segment.base_offset() >= upper;
-            if is_above && options.cut == ReadCut::BehindBatch {
+            // A segment from `readable_upto` on has nothing to read. Only `AtMaxBytes` searches it, for the position that Kafka reports.
+            let is_unreadable = segment.base_offset() >= readable_upto;
+            if is_unreadable && options.cut == ReadCut::BehindBatch {
                 break;
             }
             let extent = end.extent_of(segment, from_floor.get(i + 1));
-            let readable_bytes = if is_above {
+            let readable_bytes = if is_unreadable {
                 0
-            } else if upper == end.offset {
+            } else if readable_upto == end.offset {
                 extent.bytes
             } else {
-                segment.bytes_below(upper, extent)?
+                segment.bytes_below(readable_upto, extent)?
             };
             // Like Kafka, `AtMaxBytes` accepts a batch that is not readable, and then returns its position with no bytes.
             let searched_bytes = match options.cut {
@@ -211,8 +215,8 @@ impl Reader {
                 continue;
             };
             if first.position >= searched_bytes {
-                // The batch is not readable yet. If `upper` is inside it, continuing at `upper` would skip its first records. So the next
-                // read starts at the batch, but not before `start`.
+                // The batch is not readable yet. If `readable_upto` is inside it, continuing there would skip its first records. So the
+                // next read starts at the batch, but not before `start`.
                 next_offset = next_offset.min(first.base_offset.max(start));
                 continue;
             }
@@ -244,6 +248,7 @@ struct ReadStart {
     first: BatchPosition,
     /// How many bytes, from the start of that batch, the search has already read into the buffer.
     prefetched_bytes: usize,
+    /// How many bytes of the segment are below the isolation's limit.
     readable_bytes: u64,
     /// The completely written bytes of the segment, and the offset that bounds its batches.
     extent: Extent,

@@ -58,7 +58,8 @@ pub(crate) struct Corrections {
 }
 
 impl Reader {
-    /// Checks the segments that hold `offsets`, unless that is done.
+    /// Returns what the transaction indexes get wrong about `offsets`. First scans the segments that hold them, unless that was done
+    /// before.
     pub(crate) fn index_corrections(
         &self,
         segments: &SegmentList,
@@ -107,7 +108,7 @@ impl Reader {
             if audit.disproved.len() == disproved_before {
                 break;
             }
-            // The earlier checks have taken a disproved entry for the abort that it may replace.
+            // The checks so far have trusted an entry that is now disproved, and may have missed an abort because of it. Repeat them.
             audit.checked.clear();
         }
         debug_assert!(
@@ -152,6 +153,7 @@ impl Reader {
         let next_base = segments
             .get(1)
             .map_or(end.offset, |next| next.base_offset());
+        // What the index entries claim about the markers. The scan confirms or disproves each claim (`txn_claims.rs`).
         let mut claims = Claims::new(entries_searched(all, base..next_base, &audit.disproved)?);
         let (unindexed, disproved) = (&mut audit.unindexed, &mut audit.disproved);
         let mut txns = TxnReplay::default();
@@ -173,7 +175,7 @@ impl Reader {
             while is_first || txns.first_open().is_some() {
                 let step = reader.step()?;
                 if matches!(step, Step::Corrupt(_)) {
-                    // The index may be the only evidence of a marker in those bytes.
+                    // Stop checking the claims: the index may be the only evidence of a marker in those bytes.
                     claims = Claims::default();
                 }
                 let scanned = match step {

@@ -52,10 +52,12 @@ impl Claims {
         let is_abort = marker.and_then(|marker| self.is_abort(marker));
         self.open.retain(|entry| {
             let ends_producers_txn = is_abort.is_some() && entry.producer_id == header.producer_id;
-            if !ends_producers_txn && offset < entry.last_offset {
+            let is_undecided = !ends_producers_txn && offset < entry.last_offset;
+            if is_undecided {
                 return true;
             }
-            // A last stable offset beyond an open transaction would end the search for its abort too early.
+            // This batch must be the abort that the entry names. Also, the entry's last stable offset must not be beyond an open
+            // transaction, or the search for that one's abort would end too early.
             let is_confirmed = ends_producers_txn
                 && is_abort == Some(true)
                 && entry.first_offset < offset
@@ -68,7 +70,7 @@ impl Claims {
         });
     }
 
-    /// Returns `None` if the control batch ends no transaction.
+    /// Returns whether the marker `batch` is an abort and not a commit, or `None` if it ends no transaction.
     fn is_abort(&mut self, batch: &Batch<'_>) -> Option<bool> {
         let decoder = self.decoder.get_or_insert_with(control::marker_decoder);
         match control::read_control_batch(batch, decoder) {

@@ -141,8 +141,8 @@ impl Listing {
         Ok(true)
     }
 
-    /// Whether the manifest still knows a closed segment that is missing from the later listing `now`. The owner unlists a segment before
-    /// it deletes it.
+    /// Whether a closed segment that is missing from the later listing `now` may be lost, and not deleted. That is so if the manifest still
+    /// has it, because the owner removes a segment from the manifest before it deletes it.
     pub(super) fn may_have_lost(
         &self,
         now: &Self,

@@ -112,6 +112,7 @@ pub(super) struct Seen {
     log_id: Option<Uuid>,
     /// The version of `klog.properties`.
     properties: FileVersion,
+    /// The writer history.
     writers: Writers,
     /// When the directory was listed. `Listed::NEVER` makes the next attempt list it again.
     listed: Listed,
@@ -360,11 +361,12 @@ impl Refresher {
         let mut steps = 0;
         let mut failures = 0;
         while steps < ATTEMPTS_MAX {
-            let step = match self.stat_dir(seen)? {
-                Some(stat) => self.refresh_once(seen, &stat, steps + failures == 0),
+            let is_first_attempt = steps + failures == 0;
+            let attempt = match self.stat_dir(seen)? {
+                Some(stat) => self.refresh_once(seen, &stat, is_first_attempt),
                 None => self.relocate(seen, &places),
             };
-            let step = match step {
+            let step = match attempt {
                 Ok(Attempt::Done) => return Ok(true),
                 Ok(Attempt::Gone) => {
                     self.release_all(seen);
@@ -513,8 +515,8 @@ impl Refresher {
         if difference == Difference::Unknown {
             return Ok(Some(Attempt::Reload(active)));
         }
-        // Loading decides what a loss means.
         let (fs, dir) = (self.local.fs(), self.local.dir());
+        // A segment has disappeared, and the owner may not have deleted it. Reload, because loading decides how to treat a loss.
         if seen.listing.may_have_lost(now, active, fs, &dir)? {
             return Ok(Some(Attempt::Reload(active)));
         }
@@ -653,7 +655,8 @@ impl Refresher {
     /// Sets the log start offset, the recovery point and the high watermark from the checkpoints, limited to the range of the segments.
     fn apply_checkpoints(&self, seen: &Seen) -> Result<()> {
         let mut stored = seen.stored;
-        // Loading has taken the log start offset from the manifest, or a truncation has lowered both since.
+        // The log start offset is above the checkpointed one. Either loading took it from the manifest, and it stays, or a truncation has
+        // lowered it in both files since. The present manifest shows which.
         if seen.is_new && stored.log_start < self.published.start_offset() {
             let manifest = manifest_file::read(self.local.fs(), &self.local.dir())?;
             stored.log_start = stored.log_start.max(manifest.log_start);

@@ -49,8 +49,10 @@ pub(super) fn load(source: Source<'_>) -> Result<Load> {
         let loaded = listing
             .clone()
             .and_then(|listing| load_once(Source { rules, ..source }, listing));
+        // An arm with an empty body starts the next attempt.
         match loaded {
-            // Loading keeps the manifest that it read first, so a segment that the owner has replaced since then seems lost.
+            // The listing has changed during loading. Loading keeps the manifest that it read first, so a segment that the owner has
+            // replaced since then only seems lost.
             Err(e)
                 if e.kind() == ErrorKind::CorruptState
                     && attempts < ATTEMPTS_MAX

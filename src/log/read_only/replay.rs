@@ -116,29 +116,29 @@ impl Refresher {
         let base = segment.base_offset();
         let next_base = seen.listing.base_above(base);
         // The owner is known to have written all offsets below this one: it has rolled there, or has checkpointed it as flushed.
-        let written = next_base.unwrap_or(seen.stored.recovery_point);
-        let expected = self.published.end_offset();
+        let written_below = next_base.unwrap_or(seen.stored.recovery_point);
+        let next_offset = self.published.end_offset();
         // If the file ended in zeros at the last refresh, find the end of its batches from their length fields, so that not every refresh
         // scans all the zeros. This takes the first zero length for the end of the log and would miss corruption there, so it is not done
         // right after loading, while the log is blocked, or if the owner is known to have written more.
         let is_steady = !seen.is_new && self.published.check_not_blocked().is_ok();
-        let unwritten = if is_steady && written <= expected && seen.has_tail {
+        let zeros_start = if is_steady && written_below <= next_offset && seen.has_tail {
             first_unwritten(segment, position..len)?
         } else {
             None
         };
-        if unwritten == Some(position) {
+        if zeros_start == Some(position) {
             return Ok(Tail::Unfinished);
         }
-        let bytes = position..unwritten.unwrap_or(len);
+        let bytes = position..zeros_start.unwrap_or(len);
         let scan = BatchScan::new(Arc::clone(segment.file()), bytes);
-        let offsets = expected..next_base.unwrap_or(Offset::MAX);
+        let offsets = next_offset..next_base.unwrap_or(Offset::MAX);
         // No CRC covers the base offset of a batch, and no later batch confirms that of the last one. So the last batch is checked against
         // an offset at which a batch is proven to end, if there is one. The proof uses the real files, because the indexes on the overlay
         // are the ones that loading has rebuilt.
-        let batch_end = if written > expected {
+        let batch_end = if written_below > next_offset {
             let range = base..offsets.end;
-            proven_end(self.local.fs(), &self.local.dir(), &range, written)?
+            proven_end(self.local.fs(), &self.local.dir(), &range, written_below)?
         } else {
             Offset::NONE
         };
@@ -147,8 +147,8 @@ impl Refresher {
         let mut pending: Vec<PendingBatch> = Vec::new();
         loop {
             let step = reader.step()?;
-            let is_in_range = matches!(&step, Step::Batch(batch) if batch.header.last_offset.relative_to(base).is_some());
-            if (!is_in_range || pending.len() == BATCHES_MAX)
+            let is_acceptable_batch = matches!(&step, Step::Batch(batch) if batch.header.last_offset.relative_to(base).is_some());
+            if (!is_acceptable_batch || pending.len() == BATCHES_MAX)
                 && let Some(last) = pending.last()
             {
                 seen.last = Some(last.scanned);
@@ -156,7 +156,7 @@ impl Refresher {
                 pending.clear();
             }
             match step {
-                Step::Batch(scanned) if is_in_range => {
+                Step::Batch(scanned) if is_acceptable_batch => {
                     let control = reader
                         .marker_of(&scanned)?
                         .map(|marker| marker.bytes().to_vec());
@@ -168,22 +168,23 @@ impl Refresher {
                     // at its roll, they may be a torn write. Only flushed offsets must then be intact.
                     let may_be_unfinished =
                         lost.is_tail && (next_base.is_none() || self.may_lack_tail(base)?);
-                    let written = if may_be_unfinished {
+                    let written_below = if may_be_unfinished {
                         self.flushed_below(seen, lost.offsets.start)?
                     } else {
-                        written
+                        written_below
                     };
-                    if !self.try_skip_corruption(segment, *lost, written)? {
+                    if !self.try_skip_corruption(segment, *lost, written_below)? {
                         return Ok(Tail::Unfinished);
                     }
                 }
                 // The scan has stopped at the zeros, before the end of the file.
-                Step::End if unwritten.is_some() => return Ok(Tail::Unfinished),
+                Step::End if zeros_start.is_some() => return Ok(Tail::Unfinished),
                 Step::End => return Ok(Tail::Nothing),
             }
         }
     }
 
+    /// Applies the `pending` batches to the producer state and the leader epochs, and makes them visible to readers.
     fn publish_batches(&self, pending: &[PendingBatch]) -> Result<()> {
         debug_assert!(
             (1..=BATCHES_MAX).contains(&pending.len()),

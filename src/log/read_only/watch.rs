@@ -112,7 +112,7 @@ impl Refresher {
     }
 
     /// Makes the next call of `versions` create the watch, without waiting for `CHECKS_MIN` calls.
-    pub(crate) fn skip_watch_delay(&self) {
+    pub(crate) fn watch_from_next_call(&self) {
         self.watching.lock().checks = CHECKS_MIN;
     }
 
@@ -124,7 +124,7 @@ impl Refresher {
 
     /// Signals `bell`, on which a reader waits, at the next reported change. Returns false if the log is not watched.
     pub(crate) fn wake_on_change(&self, bell: &Arc<Bell>) -> bool {
-        self.skip_watch_delay();
+        self.watch_from_next_call();
         let watch = self.versions(AsOf::LastCheck).and_then(|_| self.watch());
         let Some(watch) = watch else { return false };
         watch.wake_on_change(bell);
