@@ -13,7 +13,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{SegmentFile, SegmentFileKind};
 use crate::io::{BorrowingWrites, OpenMode};
 
-/// How far the batches after the last time entry are compared with it when the indexes are opened.
+/// When the indexes are opened, this many bytes of batches after the last time entry are checked for a later timestamp.
 const CHECKED_AFTER_TIME_ENTRY_BYTES: u32 = 64 * 1024;
 
 impl Segment {
@@ -23,7 +23,7 @@ impl Segment {
         let view = match &**indexes {
             Indexes::Growing(growing) => IndexView::Growing(growing),
             Indexes::Closed(cell) => {
-                IndexView::Closed(cell.get_or_try_init(|| self.open_checked_indexes())?)
+                IndexView::Closed(cell.get_or_try_init(|| self.open_or_derive_indexes())?)
             }
         };
         // A segment that takes appends stays readable even if the process can open no more files.
@@ -38,7 +38,7 @@ impl Segment {
     }
 
     /// Opens the indexes of a closed segment, or derives them if the files are unusable.
-    fn open_checked_indexes(&self) -> Result<ClosedIndexes> {
+    fn open_or_derive_indexes(&self) -> Result<ClosedIndexes> {
         match self.open_sane_indexes() {
             Ok(Some(opened)) => return Ok(opened),
             Ok(None) => {}
@@ -86,7 +86,7 @@ impl Segment {
         let (Some(time), Some(last)) = (indexes.last_time()?, indexes.last_offset()?) else {
             return Ok(false);
         };
-        let last = u64::from(last.position);
+        let last_indexed = u64::from(last.position);
         let mut bytes_after_entry = 0;
         while let Ok(batch) = scan.frame_at(scan.position())? {
             if batch.header.max_timestamp > time.timestamp && scan.has_valid_crc(&batch)? {
@@ -94,10 +94,10 @@ impl Segment {
             }
             bytes_after_entry += batch.header.size_bytes;
             scan.move_to(batch.end());
-            if bytes_after_entry > CHECKED_AFTER_TIME_ENTRY_BYTES && batch.end() < last {
-                // A search for the first entry checks the whole file.
+            if bytes_after_entry > CHECKED_AFTER_TIME_ENTRY_BYTES && batch.end() < last_indexed {
+                // Skip to the last indexed batch. The result of this search is unused: it runs only to check the order of the whole file.
                 indexes.search_times(|_| false)?;
-                scan.move_to(last);
+                scan.move_to(last_indexed);
             }
         }
         Ok(false)
@@ -113,7 +113,7 @@ impl Segment {
         }
         let derived = self.derive_indexes()?;
         self.replace_entries(view, IndexView::Growing(&derived))?;
-        // The files of a growing segment are left to its writer, and files that another process has changed to that process.
+        // The files are not rewritten if the segment is growing, because its writer does that, or if another process has just changed them.
         if *may_rewrite && matches!(view, IndexView::Closed(_)) && !cause.is_changed_meanwhile() {
             let (offsets, times) = derived.encode();
             self.try_rewrite_index_files(&offsets, &times);
@@ -121,6 +121,7 @@ impl Segment {
         Ok(())
     }
 
+    /// Makes `old` use an in-memory copy of the entries of `new` instead of its files.
     fn replace_entries(&self, old: IndexView<'_>, new: IndexView<'_>) -> Result<()> {
         let (offsets, times) = (new.offsets().to_vec()?, new.times().to_vec()?);
         old.offsets().loaded().replace(offsets, self.offset_check());
@@ -128,15 +129,16 @@ impl Segment {
         Ok(())
     }
 
-    /// A failed write does not fail the search, which can use the entries in memory.
+    /// Rewrites the index files if it can. A failed write does not fail the search, which can use the entries in memory.
     fn try_rewrite_index_files(&self, offsets: &[u8], times: &[u8]) {
         // This runs inside a read, and a read must not sync. Without the guard, a write may sync another file to get its descriptor.
         let _borrowing = BorrowingWrites::begin();
         let _ = self.rewrite_index_files(offsets, times);
     }
 
-    /// Empties both files first, because overwriting a part of an unreadable block would fail. The time index is empty or ends in
-    /// zeros until the last step is complete, so the next check rejects the files after a crash or a full disk.
+    /// Replaces the content of both index files, without a sync. Empties both first, because overwriting a part of an unreadable block
+    /// would fail. The time index is empty or ends in zeros until the last step is complete, so the next check rejects the files after a
+    /// crash or a full disk.
     pub(super) fn rewrite_index_files(&self, offsets: &[u8], times: &[u8]) -> Result<()> {
         let empty = |kind| self.fs.open(&self.path(kind), OpenMode::Truncate);
         let time_file = empty(SegmentFileKind::TimeIndex)?;
@@ -157,6 +159,7 @@ impl Segment {
 
     /// Copies the open index files into memory and closes them, so that removing them frees their space.
     pub(crate) fn close_index_files(&self) -> Result<()> {
+        // The files were never opened.
         if matches!(&*self.indexes(), Indexes::Closed(cell) if cell.get().is_none()) {
             return Ok(());
         }

@@ -15,13 +15,14 @@ use crate::types::to_usize;
 /// A file up to this size is read into memory, which saves its descriptor.
 pub(super) const READ_WHOLE_BYTES: usize = 4096;
 
-/// A clone shares a large file with its original.
+/// The loaded entries of one index. A clone shares a large file with its original.
 #[derive(Clone, Debug)]
 pub(super) enum IndexFile<const N: usize> {
     InMemory(Box<[[u8; N]]>),
     Large(Arc<Large<N>>),
 }
 
+/// An index file that is too large to be read into memory when it is opened.
 #[derive(Debug)]
 pub(super) struct Large<const N: usize> {
     count: usize,
@@ -90,6 +91,7 @@ impl<const N: usize> IndexFile<N> {
         let source;
         let entries: &[_] = match self {
             Self::InMemory(entries) => entries,
+            // The result is among the last two entries, so the file need not be read.
             Self::Large(large) if is_before(&large.tail[0]) => &large.tail,
             Self::Large(large) => {
                 source = large.source.read();

@@ -42,6 +42,7 @@ pub(super) struct IndexPages<const N: usize> {
     checked: OnceCell<Checked<N>>,
 }
 
+/// The result of the first search's check of the whole file: a summary of each page, and the file's place in the cache.
 #[derive(Debug)]
 struct Checked<const N: usize> {
     pages: Vec<PageSummary<N>>,
@@ -124,6 +125,7 @@ impl<const N: usize> IndexPages<N> {
         self.checked.get_or_try_init(|| self.check_all())
     }
 
+    /// Reads the whole file, checks its entries, and summarizes each page.
     #[cold]
     fn check_all(&self) -> Result<Checked<N>> {
         let page_count = self.count.div_ceil(Self::STEP);

@@ -8,11 +8,13 @@ use crate::format::names::SegmentFileKind;
 use crate::io::OpenMode;
 use crate::types::to_usize;
 
-/// The known content of an index file, by default none. Every log has two of these, so the fields are small.
+/// How much of an index is known to be in its file; by default nothing. Every log has two of these, so the fields are small.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct StoredIndex {
-    /// The length of the valid start of the file. Unless it is 0, these bytes are all loaded entries and then `added` others.
+    /// The length of the valid start of the file. Unless it is 0, these bytes hold all entries that were loaded from the file, and then
+    /// `added` newer ones.
     bytes: u32,
+    /// How many of the entries that were added since loading are in the file.
     added: u32,
     /// Whether the file was rewritten after a search had found it unusable.
     is_repaired: bool,
@@ -24,7 +26,7 @@ impl StoredIndex {
         Self::new(entries.loaded().count() * N, 0, false)
     }
 
-    /// No valid index overflows the fields. One that does counts as not stored.
+    /// Describes a file with `bytes` valid bytes. If a number overflows its field, as in no valid index, nothing counts as stored.
     fn new(bytes: usize, added: usize, is_repaired: bool) -> Self {
         match (bytes.try_into(), added.try_into()) {
             (Ok(bytes), Ok(added)) => Self {
@@ -36,10 +38,12 @@ impl StoredIndex {
         }
     }
 
+    /// Whether the whole file must be rewritten: its loaded entries were replaced with ones in memory, and it was not rewritten since.
     pub(super) fn needs_repair<const N: usize>(&self, entries: &Entries<N>) -> bool {
         !self.is_repaired && entries.loaded().is_replaced()
     }
 
+    /// Whether the file is too large to be read into memory when it is opened.
     pub(super) fn is_large(&self) -> bool {
         self.bytes as usize > READ_WHOLE_BYTES
     }

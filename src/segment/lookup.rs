@@ -144,7 +144,8 @@ impl Segment {
         // The offsets of a corrupt range include any offset gap after it. For example, if the corrupt batch has the offsets 10-14 and
         // the next batch starts at 20, the range has 10-19. The target 17 is then in the range, but after its batch.
         //
-        // So return the end of the range if it has a header that is dense, and thus trusted, and that ends below `target`.
+        // So return the end of the range if its header can be trusted and ends below `target`. `is_dense` tests both: the batch must be
+        // dense, and fit into the given offsets.
         let choose_edge = |lost: &Corruption| match lost.header {
             Some(header) if check::is_dense(&header, &(lost.offsets.start..target)) => {
                 lost.bytes.end
@@ -471,6 +472,9 @@ impl Segment {
         }
     }
 
+    /// Returns the run from `first` to `upto`, but reads only the headers from the last index entry before `upto` on. The batches before
+    /// that entry are assumed to be valid.
+    ///
     /// Returns `None` if no index entry is between `first` and `upto`, or if the log does not confirm the last one.
     fn run_from_last_entry(
         &self,
@@ -483,17 +487,18 @@ impl Segment {
             return Ok(None);
         };
         let position = u64::from(entry.position);
-        // A batch that starts more than one index interval after the entry has its own entry. So one read covers the remaining headers.
-        // If batches are as large as the first one, there may be no such header.
+        // Choose the read size, so that one read covers all remaining headers. They start within one index interval of the entry, because a
+        // later batch would have its own entry. The size of `first` serves as an estimate for the other batches.
         let interval = self.options.index_interval_bytes;
-        let headers_bytes = if u64::from(first.size_bytes) > interval {
+        let read_ahead_bytes = if u64::from(first.size_bytes) > interval {
+            // Each such batch has its own entry, so only one header remains.
             0
         } else {
-            // The check of the last batch also looks at the start of the next.
+            // One batch is added, because the check of the last batch also reads the start of the next.
             interval.min(upto - position) + u64::from(first.size_bytes)
         };
         let mut scan = BatchScan::headers(Arc::clone(&self.file), position..extent.bytes)
-            .expecting(headers_bytes + HEADER_BYTES as u64);
+            .expecting(read_ahead_bytes + HEADER_BYTES as u64);
         let Ok(Scanned { header, .. }) = scan.frame_at(position)? else {
             return Ok(None);
         };
@@ -505,6 +510,7 @@ impl Segment {
         {
             return Ok(None);
         }
+        // The unchecked batches before the entry count as one.
         let skipped = Run {
             end: position,
             batches: 1,

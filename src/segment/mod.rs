@@ -12,6 +12,9 @@
 //! - An offset index entry has the position and the last offset of a batch. The *floor* is the last entry at or below a target offset,
 //!   and the *ceiling* is the first one at or above it.
 //! - Bytes of the `.log` file are *pinned* while a zero-copy reader uses them directly in the file.
+//! - To *frame* a batch is to parse its header and check that its size fits the file. That checks no CRC and no offset.
+//! - A `limit` is an offset that all batches of the segment are below: the next base offset, the log end offset, or `Offset::MAX`.
+//! - A `Consumer` is the part of klog that reads the batches, not a Kafka consumer. It decides which defects are reported.
 //!
 //! Invariants:
 //! - The indexes have the same entries as Kafka's. A batch gets an offset entry once more than `index.interval.bytes` were appended
@@ -106,6 +109,7 @@ pub struct Segment {
     created: AtomicI64,
     /// The largest timestamp so far, with its offset. It is read from the time index on first use.
     max_timestamp: Mutex<Option<MaxTimestamp>>,
+    /// Whether `max_timestamp` has been confirmed against the batches.
     max_timestamp_check: Mutex<time::MaxTimestampCheck>,
     indexes: ArcSwap<Indexes>,
     /// Whether a search that finds an open index file damaged may rewrite it. Locked while a search derives the entries again.

@@ -205,8 +205,8 @@ impl Segment {
     /// Returns the check that time index entries are in order, and have offsets that a segment with this base offset can store.
     pub(super) fn time_check(&self) -> EntryCheck {
         fn is_sane(entries: &[u8], base_offset: Offset, _log_bytes: u64) -> bool {
-            let reach = i64::from(MAX_RELATIVE_OFFSET) + 1;
-            let end = Offset(base_offset.0.saturating_add(reach));
+            let offset_span = i64::from(MAX_RELATIVE_OFFSET) + 1;
+            let end = Offset(base_offset.0.saturating_add(offset_span));
             time_index::is_sane(entries, base_offset, end)
         }
         EntryCheck {
@@ -450,7 +450,7 @@ impl IndexBuilder {
         }
     }
 
-    /// Continues indexes whose last offset entry is for the batch at `position`. The second argument is their last time entry.
+    /// Continues existing indexes, given the `position` of their last offset entry, and their last time entry.
     pub(super) fn after(self, position: u64, TimeEntry { timestamp, offset }: TimeEntry) -> Self {
         Self {
             last_entry_position: position,

@@ -110,6 +110,7 @@ impl Segment {
             .last_indexed::<{ time_index::ENTRY_BYTES }>(SegmentFileKind::TimeIndex, |stored| {
                 TimeEntry::decode(stored, 0, base).map(|entry| entry.offset)
             })?;
+        // `None`, for an index without entries, is below every offset.
         Ok(offsets.max(times) >= Some(offset))
     }
 

@@ -129,7 +129,7 @@ impl Segment {
         offset: Offset,
         known: MaxTimestamp,
     ) -> Result<Option<MaxTimestamp>> {
-        // Opening the indexes has read the batches after the last offset index entry.
+        // If `offset` is at or after the last offset index entry, opening the indexes has already checked these batches.
         let last_indexed = self.with_indexes(|indexes| indexes.last_offset())?;
         if last_indexed.is_some_and(|last| last.offset <= offset) {
             return Ok(None);
@@ -185,7 +185,7 @@ impl Segment {
         let mut dense = DenseScan::new(self.base_offset..limit, entry);
         let mut is_intact = true;
         while let Some(scanned) = dense.next(&mut scan)? {
-            // A flipped timestamp would make the lookup skip the record, or return another one.
+            // The CRC is checked because a corrupt timestamp would make the lookup skip the record, or return another one.
             is_intact = scan.has_valid_crc(&scanned)?;
             if !is_intact {
                 break;
@@ -231,7 +231,7 @@ impl Segment {
         // The largest timestamp that the entry may have. It drops below each entry that is rejected.
         let mut max = target;
         loop {
-            let (before, loaded) = self.with_indexes(|indexes| {
+            let (before, from_file) = self.with_indexes(|indexes| {
                 let before = indexes.search_times(|e| e.timestamp <= max)?.before;
                 Ok((before, before.filter(|e| indexes.is_loaded(*e))))
             })?;
@@ -243,9 +243,9 @@ impl Segment {
             };
             let from = from.max(start);
             let (mut scan, entry) = self.scan_to(from, end)?;
-            match loaded {
-                Some(loaded) if !self.may_start_at(loaded, target, &mut scan)? => {
-                    max = TimestampMs(loaded.timestamp.0 - 1);
+            match from_file {
+                Some(from_file) if !self.may_start_at(from_file, target, &mut scan)? => {
+                    max = TimestampMs(from_file.timestamp.0 - 1);
                 }
                 _ => return Ok(ScanStart { from, scan, entry }),
             }
@@ -271,10 +271,11 @@ impl Segment {
             Step::Corrupt(_) => return Ok(true),
             Step::Batch(_) | Step::End => return Ok(false),
         };
+        // No earlier batch can reach the target if the entry is below it, or is for the first batch.
         if entry.timestamp < target || header.base_offset <= self.base_offset {
             return Ok(true);
         }
-        // Many batches may have exactly this timestamp, and the entry must be for the first.
+        // The entry has exactly the target timestamp. Many batches may have it, and the entry must be for the first.
         Ok(match self.step_at(header.base_offset + -1, extent)? {
             Step::Batch(previous) => previous.header.max_timestamp < target,
             Step::Corrupt(_) | Step::End => true,

@@ -66,6 +66,7 @@ impl Segment {
             .unwrap_or(self.size_bytes());
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
         let indexes = self.with_indexes(|view| GrowingIndexes::below(capacity, target, &view))?;
+        // The index files are about to be removed, and a search must not write the old entries to them again.
         self.stop_index_rewrites();
         let mut max_timestamp = self.max_timestamp()?;
         // The largest timestamp may be in a removed batch, so compute it again. A segment without timestamps has none afterwards either.

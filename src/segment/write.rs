@@ -38,6 +38,7 @@ pub struct SegmentWriter {
     rolling_timestamp: Option<TimestampMs>,
     /// Whether the index files match the entries in memory.
     files_are_current: bool,
+    /// How much of the offset index and of the time index is already in its file.
     stored_offsets: StoredIndex,
     stored_times: StoredIndex,
     changes: FileChanges,

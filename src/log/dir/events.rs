@@ -275,7 +275,8 @@ impl EventHub {
             listener.end();
         } else {
             state.listeners.push(Arc::downgrade(listener));
-            self.wanted.store(state.prune_to_mask(), Ordering::Relaxed);
+            self.wanted
+                .store(state.prune_listeners(), Ordering::Relaxed);
         }
     }
 
@@ -285,7 +286,8 @@ impl EventHub {
     /// the child process inherits a held lock, but not the thread that would release it.
     pub(crate) fn tidy(&self) {
         if let Some(mut state) = self.state.try_lock() {
-            self.wanted.store(state.prune_to_mask(), Ordering::Relaxed);
+            self.wanted
+                .store(state.prune_listeners(), Ordering::Relaxed);
         }
     }
 
@@ -342,7 +344,7 @@ impl HubState {
     }
 
     /// Removes the listeners that were dropped, and returns the union of the other listeners' masks.
-    fn prune_to_mask(&mut self) -> u64 {
+    fn prune_listeners(&mut self) -> u64 {
         self.listeners
             .retain(|listener| listener.strong_count() > 0);
         self.listeners

@@ -131,6 +131,7 @@ impl Journal<'_> {
             open.position.is_multiple_of(ALIGNMENT as u64),
             "a replay finds only aligned entries"
         );
+        // If this returns true, the header is written but not synced. So the older targets are forgotten only after the sync below.
         let is_older_obsolete = open.sync_share_of_older(bytes).map_err(record_error)?;
         // A restart would not replay the entry if the file was removed, or if another process has taken over the directory.
         health
@@ -194,7 +195,8 @@ impl Journal<'_> {
         Ok(())
     }
 
-    /// Ensures that no replay writes to the partition's segments below `base`. Call this before they are truncated, replaced or moved.
+    /// Ensures that no replay writes to the partition's segments below `base`, by a checkpoint if any of them is a target. Call this before
+    /// they are truncated, replaced or moved.
     pub(crate) fn release(&mut self, partition: &TopicPartition, base: Offset) -> Result<()> {
         self.checkpoint_if(|target| target.partition == *partition && target.base < base)
     }
@@ -248,6 +250,7 @@ pub(crate) fn note_atomic_writes(fs: &dyn FileSystem, dir: &Path) -> Result<()> 
 }
 
 impl JournalFile {
+    /// Locks the journal, and durably creates its file with only a header. The error is BUSY if another process holds the lock.
     fn create(fs: &dyn FileSystem, health: &DirHealth) -> Result<Self> {
         let path = health.path().join(FILE);
         let Some(lock) = fs.lock(&health.path().join(journal::LOCK_FILE))? else {
@@ -282,6 +285,7 @@ impl JournalFile {
         })
     }
 
+    /// Returns the normal size limit of the file: the header and both halves.
     fn capacity(&self) -> u64 {
         ENTRIES_AT + 2 * self.half_bytes
     }
@@ -333,6 +337,7 @@ impl JournalFile {
         Ok(())
     }
 
+    /// Makes the half at the file position `at` the current one.
     fn start_half(&mut self, at: u64) {
         debug_assert!(
             self.current.is_empty(),
@@ -353,8 +358,8 @@ impl JournalFile {
             return Ok(false);
         }
         let entries_left = (self.half_start + self.half_bytes - self.position) / bytes;
-        let left = self.older.len() - self.older_synced;
-        self.sync_older(left.div_ceil(to_usize(entries_left.max(1))))?;
+        let targets_left = self.older.len() - self.older_synced;
+        self.sync_older(targets_left.div_ceil(to_usize(entries_left.max(1))))?;
         if self.older_synced < self.older.len() {
             return Ok(false);
         }
@@ -393,6 +398,7 @@ impl JournalFile {
         Ok(())
     }
 
+    /// Drops the older targets, once a durable header has made their entries obsolete.
     fn forget_older(&mut self) {
         debug_assert_eq!(
             self.older_synced,
@@ -403,6 +409,7 @@ impl JournalFile {
         self.older_synced = 0;
     }
 
+    /// Writes a header that makes `first` the first sequence number to replay. It does not sync.
     fn write_header(&self, first: u64) -> Result<()> {
         self.file
             .write_at(&journal::write_header(self.salt, first), 0)

@@ -94,7 +94,7 @@ impl Shared {
         &self.syncs
     }
 
-    /// Whether the syncs of several logs should run on threads of their own.
+    /// Whether the syncs of several logs should run on threads of their own: threads are allowed, and the last sync was slow.
     pub(super) fn overlaps_syncs(&self) -> bool {
         self.may_start_threads && self.monitor.last_flush_ns() >= SLOW_SYNC_NS
     }
@@ -107,7 +107,8 @@ impl Shared {
         &self.spaces
     }
 
-    /// Whether the manager was opened for a command that works only on selected logs. Any other log is loaded only if it is not corrupt.
+    /// Whether the manager was opened for a `klog` command that works only on selected logs. Any other log is loaded only if it is not
+    /// corrupt, so that the command does not repair it as a side effect.
     pub(crate) fn is_for_some_logs(&self) -> bool {
         matches!(self.corruption.custody, Custody::Only(_))
     }
@@ -258,6 +259,7 @@ impl DirHealth {
             .fetch_max(self.entry_created().0, Ordering::SeqCst);
     }
 
+    /// Makes the removals and renames that [`Self::entry_removed`] has recorded durable. It syncs only if no earlier sync covers them.
     pub(crate) fn sync_removed_names(&self, fs: &dyn FileSystem) -> Result<()> {
         match self.names.removed.load(Ordering::SeqCst) {
             0 => Ok(()),
@@ -293,6 +295,7 @@ impl DirHealth {
         self.failure.get().cloned()
     }
 
+    /// Records, for [`Self::lasting_failure`], why a log rejects appends until it is loaded again. The directory stays online.
     pub(super) fn note_broken_log(&self, cause: &Error) {
         self.broken_log.get_or_init(|| Box::new(cause.clone()));
     }
@@ -333,7 +336,7 @@ impl DirHealth {
                 dir: Some(self.path.clone()),
                 ..Event::new(EventKind::DirOffline, self.monitor().now()).with_error(&error)
             });
-            // After the failure is stored, because the waiters check it.
+            // The waiters are woken only after the failure is stored, because they check it.
             let waiters = std::mem::take(&mut *self.waiters.lock());
             for list in waiters.iter().filter_map(Weak::upgrade) {
                 list.wake();

@@ -87,6 +87,7 @@ impl SpilledFiles {
         !self.any.load(Ordering::SeqCst)
     }
 
+    /// Runs `change` on the files, and keeps `any` up to date.
     fn change<T>(&self, change: impl FnOnce(&mut Files) -> T) -> T {
         let mut files = self.files.lock();
         let result = change(&mut files);
@@ -101,7 +102,9 @@ impl SpilledFiles {
         self.files.lock().get(path).cloned()
     }
 
+    /// Removes and returns a spilled file.
     fn take(&self, path: &Path) -> Option<Arc<MemoryFile>> {
+        // `get` avoids the lock in the usual case that nothing is spilled.
         self.get(path)?;
         self.change(|files| files.remove(path))
     }
@@ -348,6 +351,7 @@ struct SpillingFile {
 }
 
 impl SpillingFile {
+    /// Applies `change` to the file. If the disk is full, spills the file and applies `change` again, in memory.
     fn change(&self, change: impl Fn(&dyn File) -> Result<()>) -> Result<()> {
         let mut file = self.file.lock();
         match change(&**file) {

@@ -15,10 +15,10 @@ use crate::io::Bell;
 use crate::io::sync::Mutex;
 use crate::types::{TimestampMs, TopicPartition};
 
-/// The shortest delay of a flush whose `flush.ms` is not stated.
+/// The bounds of the *default delay*: that of a flush for a log which does not set `flush.ms`.
 const DEFAULT_FLUSH_MS_MIN: i64 = 1000;
 const DEFAULT_FLUSH_MS_MAX: i64 = 30_000;
-/// That delay is this long for each log that waits for a flush, so a manager makes about 40 such flushes a second.
+/// The default delay is this long for each log that waits for a flush, so a manager runs about 40 such flushes a second.
 const DEFAULT_FLUSH_MS_PER_LOG: i64 = 25;
 
 /// The sync requests of all logs of a manager. Times are on the monotonic clock.
@@ -92,7 +92,8 @@ impl SyncRequests {
         }
     }
 
-    /// The delay of a flush whose `flush.ms` is not stated. It grows with the active logs, or their syncs would occupy the disk.
+    /// Returns the delay of a flush for a log that does not set `flush.ms`. It grows with the number of scheduled flushes, because the
+    /// syncs of many busy logs would otherwise occupy the disk.
     pub(crate) fn default_delay_ms(&self) -> i64 {
         let waiting = i64::try_from(self.flushes.lock().len()).unwrap_or(i64::MAX);
         let delay_ms = waiting.saturating_mul(DEFAULT_FLUSH_MS_PER_LOG);

@@ -67,8 +67,8 @@ impl FlushGroup {
         } else {
             Deadline::NEVER
         };
-        let ended = state.ended;
-        while state.ended == ended {
+        let ended_on_arrival = state.ended;
+        while state.ended == ended_on_arrival {
             let until = if state.has_leader {
                 Deadline::NEVER
             } else {

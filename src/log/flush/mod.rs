@@ -47,6 +47,7 @@ pub(super) struct Flusher {
     group: FlushGroup,
     /// When a flush last raised the recovery point, or the log was opened, in monotonic time.
     last_flush: AtomicI64,
+    /// Whether the manager has been asked for a flush of this log, so that further appends need not ask.
     is_scheduled: AtomicBool,
     /// Caches that the log is neither new nor inherited, because finding that out takes the append lock.
     has_durable_dir: AtomicBool,
@@ -197,6 +198,7 @@ impl Flusher {
         }
     }
 
+    /// Schedules a flush after `flush.ms`. With `has_default_flush`, the log does not set that key, and the manager chooses the delay.
     #[inline]
     fn schedule_as_configured(&self, config: &LogConfig) {
         if config.has_default_flush {
@@ -222,7 +224,8 @@ impl Flusher {
         let has_records = self.published.recovery_point() < self.published.end_offset();
         let flushed = self.flush_all();
         match &flushed {
-            // No caller waits for such a sync, so it is no reason to write zeros ahead.
+            // A log that is synced often is filled with zeros ahead of its appends, which makes syncs faster (`writer/fill.rs`). No caller
+            // waits for a background flush without `flush.ms`, so it does not count towards that.
             Ok(()) if config.has_default_flush && has_records => self.writer.lock().uncount_sync(),
             Ok(()) => {}
             Err(e) if e.took_dir_offline() => {}
@@ -305,14 +308,15 @@ impl Flusher {
         Ok(())
     }
 
-    /// Writes a summary of the active segment (`writer/summary.rs`), if one is due. It is made durable together with the records that it
-    /// covers.
+    /// Writes a *summary* of the active segment, if one is due: its index files and a producer snapshot, with which recovery can skip the
+    /// records so far (`writer/summary.rs`). It is made durable together with the records that it covers.
     pub(super) fn summarize(&self) -> Result<()> {
         let Some(summary) = self.writer.lock().summarize()? else {
             return Ok(());
         };
         summary.segment.sync_index_files()?;
-        // Recovery skips no batches of a segment with a transaction index, so that file must not vanish.
+        // Recovery skips no batches of a segment with a transaction index. It must find that file after power loss, so its directory entry
+        // is synced.
         if summary.segment.has_txn_index()? {
             self.local.sync_dir()?;
         }
@@ -380,6 +384,7 @@ impl Flusher {
         if self.local.check_open().is_err() {
             return Ok(());
         }
+        // This check must precede `mark_closed`, but its error is returned only afterwards, so that the log is closed in any case.
         let writable = writer.check_writable();
         // Appends fail from here on, so the final flush cannot miss one.
         self.local.mark_closed();
@@ -448,6 +453,7 @@ impl FlushGuard<'_> {
         Ok(end)
     }
 
+    /// Syncs the directory entries if this is the first flush of a new or inherited log.
     pub(super) fn sync_dir_if_new_or_inherited(&self) -> Result<()> {
         if self.has_unsynced_entries() {
             self.sync_dir_entries()?;
@@ -469,12 +475,12 @@ impl FlushGuard<'_> {
         };
         // An inherited log also syncs its active segment. The killed owner may have truncated it without a sync, and power loss must
         // not restore those bytes next to newly appended ones.
-        let inherited = sync
+        let inherited_active = sync
             .is_inherited()
             .then(|| Arc::clone(writer.active().file()));
         drop(writer);
         let sync_all = || {
-            for file in snapshot.iter().chain(&inherited) {
+            for file in snapshot.iter().chain(&inherited_active) {
                 file.sync()?;
             }
             self.local.sync_dir()?;

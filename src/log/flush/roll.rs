@@ -39,6 +39,7 @@ impl Flusher {
         self.local.check_open()?;
         let mut writer = flush.sync_rolled(self.published.end_offset())?;
         writer.check_writable()?;
+        // The syncs above were all that was needed, unless a synchronous roll waits for the flush of the old segment.
         if !writer.sync_state().roll_awaits_flush() {
             return Ok(());
         }
@@ -176,6 +177,7 @@ impl<'a> FlushGuard<'a> {
 
     /// Syncs all rolled segments, and removes the roll marker.
     pub(crate) fn sync_rolled_and_remove_marker(&self) -> Result<()> {
+        // The marker outlasts every unsynced segment, so without one there is nothing to sync.
         if !self.writer.lock().sync_state().begin_marker_removal() {
             return Ok(());
         }

@@ -48,8 +48,9 @@ impl Loader<'_> {
         // Intact data follows if the invalid range ends before the file does, or if a later segment has records. But a later segment counts
         // only if this one was synced before the roll. The segments from `unsynced_from` on may not have been, so power loss can tear one
         // of them and keep its successor.
-        let was_synced = segment.base_offset() < self.unsynced_from;
-        let has_intact = !lost.is_tail || was_synced && later.any(|s| s.size_bytes() > 0);
+        let was_roll_synced = segment.base_offset() < self.unsynced_from;
+        let has_intact_after =
+            !lost.is_tail || was_roll_synced && later.any(|s| s.size_bytes() > 0);
         // The truncation would remove flushed data in two cases:
         // - It removes a record between the log start offset and the recovery point. Offsets that never had records do not count. The
         //   writer history lists such offset gaps.
@@ -59,10 +60,16 @@ impl Loader<'_> {
             lost.offsets.start,
             self.options.log_start,
             self.options.recovery_point,
-        ) || (has_intact && self.options.shutdown == Shutdown::Clean);
-        // Kafka syncs a segment only after its roll, and removes the manifest. So only with one does a later segment prove the sync.
-        let is_synced = is_flushed || (lost.is_tail && has_intact && self.has_listed_segments);
-        let damage = Damage::of_range(is_synced, has_intact, lost.may_be_torn(&**segment.file())?);
+        ) || (has_intact_after && self.options.shutdown == Shutdown::Clean);
+        // A later segment also proves that the end of this one was synced, but only if klog has rolled it: Kafka syncs a segment after the
+        // roll. Kafka also removes the manifest, so a manifest that lists segments shows that klog was the last owner.
+        let is_synced =
+            is_flushed || (lost.is_tail && has_intact_after && self.has_listed_segments);
+        let damage = Damage::of_range(
+            is_synced,
+            has_intact_after,
+            lost.may_be_torn(&**segment.file())?,
+        );
         let is_corruption = damage != Damage::TornWrite;
         let policy = self.source.policy();
         let has_later_segment = lost.offsets.start < limit && limit < Offset::MAX;
@@ -80,7 +87,8 @@ impl Loader<'_> {
                 let restart = Restart::Salvage { is_flushed };
                 return Err(Interrupt::Restart(restart, lost.error(&path)));
             }
-            // A replica ends here, even if this segment is recovered only for its missing index.
+            // A replica must fetch the lost records again, so its later segments are removed. That applies even if this segment is
+            // recovered only for its missing index, which would otherwise keep them.
             Verdict::Truncate
                 if policy == Policy::Refetch && is_corruption && has_later_segment =>
             {
@@ -131,7 +139,8 @@ impl Loader<'_> {
                 Err(e) => format!("{text}; the unflushed bytes could not be saved: {e}"),
             };
         }
-        // The manifest has no size for the last segment, or for one with unflushed bytes.
+        // The manifest may have the size of a synced segment, and the truncated one would then look like a loss. It has no size for the
+        // last segment, or for one with unflushed bytes.
         if is_synced {
             self.unlist(segment.base_offset())?;
         }

@@ -1,7 +1,9 @@
 //! Finds the synced records that are missing from a log that is being loaded, and applies the verdict on them (`src/log/verdict.rs`).
 //!
-//! There are two proofs. The *manifest* lists the segments that must exist, with their sizes (`src/log/manifest_file.rs`). The checkpointed
-//! recovery point shows how far the log must reach.
+//! A loss is *accepted* once a salvage or `klog repair` has marked it so in the manifest. It then no longer keeps the log from loading.
+//!
+//! There are two proofs of a loss. The *manifest* lists the segments that must exist, with their sizes (`src/log/manifest_file.rs`). The
+//! checkpointed recovery point shows how far the log must reach.
 
 use std::ops::Range;
 use std::path::Path;
@@ -69,7 +71,8 @@ pub(super) fn check_segments(
     }
     manifest.lost = without_restored(source, manifest.lost)?;
     let worst = worst_loss(source, &manifest.lost)?;
-    // The segments were just listed again, and the owner may have replaced the whole log meanwhile. The reader then starts again.
+    // `worst_loss` has listed the segments again, and the owner may have replaced the whole log meanwhile. So the loss is checked once
+    // more. If it has disappeared, "not found" makes the caller start again.
     if !is_owner
         && let Some((lost, Damage::Missing)) = worst
         && !manifest_file::lost_segments(fs, dir, evidence)?.contains(lost)
@@ -81,7 +84,7 @@ pub(super) fn check_segments(
         let text = format!("it has lost {lost}, which klog did not delete");
         if let Err(interrupt) = apply_verdict(source, damage, lost.offsets.start, &text) {
             if is_owner && evidence == Evidence::LeftoverIndexes {
-                // The next startup follows no clean shutdown, so it would not trust the indexes.
+                // Store the losses in a manifest. The next startup follows no clean shutdown, so it would not trust the leftover indexes.
                 manifest_file::list_missing(fs, dir, &manifest.lost)?;
             }
             return Err(interrupt);
@@ -98,7 +101,8 @@ pub(super) fn check_segments(
     Ok(manifest_file::describe_losses(&manifest.lost))
 }
 
-/// Returns the first loss that is not accepted and is [`Damage::Missing`], or else the first that is [`Damage::MissingOldest`].
+/// Returns the loss that decides the verdict, or `None` if all are accepted. That is the first one that is [`Damage::Missing`]. If the
+/// losses only raise the log start offset, it is the first of them, as [`Damage::MissingOldest`].
 fn worst_loss<'a>(
     source: Source<'_>,
     lost: &'a [LostSegment],
@@ -147,7 +151,7 @@ fn without_restored(source: Source<'_>, losses: Vec<LostSegment>) -> Result<Vec<
     Ok(remaining)
 }
 
-/// Applies the verdict on records that are missing `from` an offset on, as `text` describes. Succeeds if loading may continue.
+/// Applies the verdict on the records that are missing from the offset `from` on. `text` describes them. Succeeds if loading may continue.
 fn apply_verdict(source: Source<'_>, damage: Damage, from: Offset, text: &str) -> LoadResult<()> {
     let text = format!("{}: {text}", source.dir.display());
     let error = |kind, advice| {
@@ -203,10 +207,12 @@ impl Loader<'_> {
         else {
             return Ok(());
         };
-        // A broker lowers the recovery point only after a truncation, and records no gap. It removes the manifest when it loads a log.
+        // Two cases are not a loss. First, a Kafka broker may have truncated the log: it lowers the recovery point only afterwards, and
+        // records no gap. A broker has a `meta.properties`, and removes the manifest when it loads a log.
         let may_be_from_broker = exists(fs, &dir.with_file_name(meta_properties::FILE))?
             && manifest_file::read(fs, dir)? == Manifest::default();
-        // A running owner does not change the checkpoint entry of a log that it could not load.
+        // Second, another process owns the log and has changed its recovery point meanwhile. That owner has loaded the log, because it does
+        // not change the checkpoint entry of a log that it could not load.
         let is_loaded_by_owner = !self.rules.custody.is_owner()
             && checkpointed_recovery_point(fs, dir)? != Some(options.recovery_point);
         if may_be_from_broker || is_loaded_by_owner {
@@ -226,6 +232,7 @@ impl Loader<'_> {
     }
 }
 
+/// Reads the recovery point that the checkpoint file now has for the log in `dir`. A missing or malformed file has none.
 fn checkpointed_recovery_point(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Offset>> {
     let Some(DirKind::Log(partition)) = dir.file_name().map(classify_dir) else {
         return Ok(None);

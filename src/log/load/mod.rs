@@ -27,7 +27,11 @@
 //! drops corrupt batches, and accepts what is missing.
 //!
 //! Another process may load the log while its owner runs, read-only or as a dry run, and changes nothing on the disk. `Custody` says who is
-//! loading; `Custody::Quarantine` is the owner. A *store* is klog's API for applications, whose logs differ from Kafka's in a few rules.
+//! loading; `Custody::Quarantine` is the owner. A *store* is klog's API for applications, whose logs differ from Kafka's in a few rules. A
+//! log that *follows Kafka* (`rules.follows_kafka`) behaves as a broker's does, and has the same files.
+//!
+//! The *quarantine* is a subdirectory that keeps the bytes which loading removes. The `limit` of a segment is the base offset of the next
+//! one, or `Offset::MAX` for the last.
 
 mod ahead;
 mod corruption;
@@ -264,9 +268,10 @@ fn load_with_restarts(source: Source<'_>) -> Result<Loaded> {
     }
 }
 
+/// Splits the segment at `base`, whose offsets overflow its index, and adds a finding.
 fn split_segment(source: Source<'_>, base: Offset, notes: &mut LoadNotes) -> Result<()> {
     let (fs, dir) = (source.fs, source.dir);
-    // The first part is shorter than the manifest may say.
+    // The segment is removed from the manifest, because its first part is shorter than the size that may be stored there.
     manifest_file::unlist(&**fs, dir, &|listed| listed == base, Offset::MAX, true)?;
     let parts = split::split(fs, dir, base, segment_options(&source.options.config))?;
     let parts: Vec<String> = parts.iter().map(ToString::to_string).collect();
@@ -285,7 +290,7 @@ enum Restart {
     Split(Offset),
     /// Salvage the log. `is_flushed` says whether the corrupt bytes had been flushed.
     Salvage { is_flushed: bool },
-    /// End a replica at this offset, from which it has lost records.
+    /// Truncate a replica at this offset, from which it has lost records, so that it fetches them from its leader again.
     Refetch(Offset),
 }
 
@@ -332,6 +337,7 @@ fn load_once(source: Source<'_>) -> LoadResult<Loaded> {
     }
     let mut files = segment_files(&entries);
     let evidence = losses::evidence_of_losses(source, has_manifest_file);
+    // The log maintains a manifest if it was checked for lost segments, and loading may change its files.
     let has_manifest = evidence.is_some() && source.rules.custody.is_owner();
     let loss = match evidence {
         Some(evidence) => losses::check_segments(source, &manifest, &files, evidence)?,
@@ -386,14 +392,14 @@ fn load_once(source: Source<'_>) -> LoadResult<Loaded> {
     {
         loader.epochs.forget_first();
     }
-    let has_marker = entries.iter().any(|entry| entry.name == roll_marker::FILE);
-    if has_marker && options.shutdown == Shutdown::Unclean {
+    let has_roll_marker = entries.iter().any(|entry| entry.name == roll_marker::FILE);
+    if has_roll_marker && options.shutdown == Shutdown::Unclean {
         loader.unsynced_from = marker_file::unsynced_from(&**fs, dir)?.unwrap_or(Offset::MAX);
         // The directory entries of these segments may be unsynced too. They must be durable before the recovery point passes them.
         fs.sync_dir(dir)?;
     }
     let (writer, segments) = loader.recover_log(&mut dir_changed)?;
-    if has_marker {
+    if has_roll_marker {
         marker_file::remove(&**fs, dir)?;
     }
     let mut loaded = loader.finish(segments, writer, topic_id, &epoch_state, dir_changed)?;
@@ -549,7 +555,8 @@ impl Loader<'_> {
         Ok(writer.close())
     }
 
-    /// Returns the recovery point if a batch is known to have ended there, and otherwise `Offset::NONE`; see [`Segment::proven_end`].
+    /// Returns the recovery point if a batch is known to have ended there, and otherwise `Offset::NONE`. A scan checks the base offset of
+    /// the last batch against it, because no CRC covers that field.
     fn proven_end(&self, segment: &Segment, limit: Offset) -> Result<Offset> {
         match self.options.shutdown {
             Shutdown::Clean => Ok(self.options.recovery_point),

@@ -51,11 +51,12 @@ pub(super) struct Recovered {
 /// the shutdown, as they do between appends.
 fn finish_active(writer: &mut SegmentWriter) -> Result<()> {
     let segment = Arc::clone(writer.segment());
-    let indexed_lost_records = segment.may_index_from(segment.read_next_offset()?)?;
+    let has_stale_entries = segment.may_index_from(segment.read_next_offset()?)?;
     writer.finish()?;
     writer.mark_indexes_unsynced();
-    // New records take the offsets of lost ones. If power loss restored the old entries, a later recovery could trust them.
-    if indexed_lost_records {
+    // The old index files had entries for lost records, whose offsets new records will take. If power loss restored the old entries, a
+    // later recovery could trust them.
+    if has_stale_entries {
         segment.sync_index_files()?;
     }
     Ok(())
@@ -100,6 +101,8 @@ impl Loader<'_> {
             .extend(producers.set_aside_above(known_below));
         let offsets = log_start..known_below;
         let range = RebuildRange::new(&self.options.config, &self.segments, offsets, self.now);
+        // The rebuild need not sync a snapshot that is known to be durable: the one that recovery has synced last, or that of a flushed
+        // roll.
         let flushed_roll = self.is_roll_flushed(&segment).then_some(base);
         producers.assume_durable(self.synced_snapshot.or(flushed_roll));
         producers.rebuild(&self.segments, range, Shutdown::Unclean, &mut self.notes)?;
@@ -127,6 +130,7 @@ impl Loader<'_> {
             }
             verified => verified?,
         };
+        // The expiry of the replayed producers may count from the modification time of the segment.
         producers.date_replayed(&segment, known_below, range)?;
         let truncation = match &verified.corruption {
             Some(lost) => Some(self.allow_truncation(&segment, limit, lost)?),
@@ -159,6 +163,7 @@ impl Loader<'_> {
                 self.fs.sync_dir(self.dir)?;
             }
         }
+        // `is_synced` means that the scan has skipped its own sync of the file.
         let needs_sync = verified.is_synced || !keeps_all_data;
         let (writer, recovery) = segment.accept(verified, &aborted)?;
         self.snapshot_recovered(&mut producers, limit)?;
@@ -228,6 +233,7 @@ impl Loader<'_> {
         }
     }
 
+    /// Adds a recovered segment to the counts and the findings of the load report.
     fn note_recovered(
         &mut self,
         base: Offset,
@@ -300,7 +306,7 @@ impl Loader<'_> {
                 finish_active(&mut writer)?;
                 return Ok(Some(writer));
             }
-            // Zeros after the last batch of the log are unused space.
+            // Without `needs_sync`, at most zeros follow the last batch. In the last segment they are unused space, not lost records.
             let is_truncated = truncated_bytes > 0 && (needs_sync || limit < Offset::MAX);
             if is_truncated || self.has_lost_tail(writer.segment(), limit)? {
                 // Records are lost here, so the later segments are removed, or the log would have a gap. They are removed before the
@@ -315,6 +321,7 @@ impl Loader<'_> {
                 self.segments.retain(|s| s.base_offset() <= base);
                 self.fs.sync_dir(self.dir)?;
             }
+            // The last remaining segment becomes the active one. An earlier one is synced and closed.
             if self.segments.last().map(|last| last.base_offset()) == Some(base) {
                 finish_active(&mut writer)?;
                 if needs_sync {

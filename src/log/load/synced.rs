@@ -109,7 +109,7 @@ impl Loader<'_> {
         let is_last = limit == Offset::MAX;
         // The recovery point is in this segment, so no earlier one needs recovery. And no segment was rolled without a sync.
         let is_only_unflushed = point >= base && self.unsynced_from == Offset::MAX;
-        let is_owner = matches!(self.rules.custody, Custody::Quarantine);
+        let is_normal_loading = matches!(self.rules.custody, Custody::Quarantine);
         // The recovery point can be checkpointed without a flush in two ways, and both must be ruled out.
         //
         // First, deleting records raises it to the log start offset. So it must be above that offset. It may also be at `base`, because
@@ -117,11 +117,12 @@ impl Loader<'_> {
         let is_flushed = point > self.options.log_start || point == base;
         // Second, a truncation lowers it. A truncation removes the offset index before it shortens the segment, so this segment must have
         // had its index at startup.
-        let is_proof = is_flushed && self.last_indexed_base == Some(base);
+        let proves_sync = is_flushed && self.last_indexed_base == Some(base);
         // An unclean shutdown of the log directory has not affected a log that has just been created.
         let is_after_crash =
             self.options.shutdown == Shutdown::Unclean && self.options.new_name.is_none();
-        (is_last && is_after_crash && is_owner && is_only_unflushed && is_proof).then_some(point)
+        (is_last && is_after_crash && is_normal_loading && is_only_unflushed && proves_sync)
+            .then_some(point)
     }
 }
 

@@ -10,14 +10,15 @@ use crate::types::Offset;
 
 impl Remover {
     /// Frees a few blocks and an inode by spilling one file: an index, or a producer snapshot at or below the log start offset that loading
-    /// does not need. Returns whether there was such a file.
+    /// does not need. Returns whether there was such a file. The space is only borrowed: the file must be written back before the next
+    /// append.
     pub(crate) fn borrow_space(&self) -> Result<bool> {
         let writer = self.writer.lock();
         writer.check_writable()?;
         let Some(fs) = self.local.spill_fs() else {
             return Ok(false);
         };
-        let is_spare = |file: &SegmentFile| match file.kind {
+        let may_spill = |file: &SegmentFile| match file.kind {
             _ if file.state != FileState::Live => false,
             SegmentFileKind::OffsetIndex | SegmentFileKind::TimeIndex => true,
             SegmentFileKind::Snapshot => {
@@ -27,7 +28,7 @@ impl Remover {
         };
         let dir = self.local.dir();
         let files = list_segment_files(fs.disk(), &dir)?;
-        let Some(file) = files.into_iter().find(is_spare) else {
+        let Some(file) = files.into_iter().find(may_spill) else {
             return Ok(false);
         };
         if file.kind != SegmentFileKind::Snapshot
@@ -57,7 +58,7 @@ impl Remover {
             return Ok(None);
         }
         writer.sync_first_snapshot(next.base_offset())?;
-        // The next startup would report a listed segment as lost.
+        // Remove the segment from the manifest first, or the next startup would report it as lost.
         let _unlisted = self.unlist(&|base| base < next.base_offset())?;
         let mut remove = || {
             // Readers that still use the segment must be able to continue without its file names.

@@ -27,7 +27,7 @@ const CHECK_INTERVAL_MS: i64 = 60_000;
 /// manifest together with the old segments, and their loss would go unnoticed.
 const FILE_AGE_MS_MAX: i64 = 3_600_000;
 
-/// This state is allocated at its first use, because most partitions of a broker never need it.
+/// What the log knows about its manifest file. It is allocated at its first use, because most partitions of a broker never need it.
 #[derive(Debug, Default)]
 pub(super) struct ManifestState {
     /// Whether the log was loaded with a manifest. It then maintains the file even if its configuration does not ask for one.
@@ -75,7 +75,8 @@ impl Remover {
         self.manifest.get()?.loss_at_load.as_deref()
     }
 
-    /// Whether the log maintains a manifest. One that follows Kafka does so only if it was loaded with one.
+    /// Whether the log maintains a manifest. One with the rule `follows_kafka` (it has the same files as a broker's log) does so only if it
+    /// was loaded with one.
     fn keeps_manifest(&self) -> bool {
         self.manifest.get().is_some_and(|state| state.was_loaded)
             || !self.local.config().rules.follows_kafka
@@ -106,7 +107,7 @@ impl Remover {
         self.manifest().deletions.fetch_add(1, SeqCst);
         let unlisted = Unlisted(self.manifest());
         if self.keeps_manifest() {
-            let _file = self.freeze_manifest();
+            let _frozen = self.freeze_manifest();
             self.local.check_changeable()?;
             self.local.health().check()?;
             // If the file is known to be durable and lists none of the segments, `manifest_file::unlist` skips the write. The flag is
@@ -146,29 +147,31 @@ impl Remover {
         let start = self.published.start_offset();
         let kept = list.from_floor(start);
         let flushed = &kept[..kept.partition_point(|segment| segment.base_offset() < flushed_end)];
-        let last = flushed.last().map(|segment| segment.base_offset());
+        let last_flushed = flushed.last().map(|segment| segment.base_offset());
         let now_ms = self.local.clock().monotonic().0;
         let is_due = is_closing || now_ms >= self.manifest().next_check_ms.load(SeqCst);
-        let needs_update = last > *listed_to || (is_due && last.is_some());
+        let needs_update = last_flushed > *listed_to || (is_due && last_flushed.is_some());
         if !needs_update {
             return;
         }
         self.manifest()
             .next_check_ms
             .store(now_ms.saturating_add(CHECK_INTERVAL_MS), SeqCst);
-        let unfinished = list.floor(flushed_end).map(|segment| segment.base_offset());
+        let first_unflushed = list.floor(flushed_end).map(|segment| segment.base_offset());
         let mut current = Manifest::default();
         for segment in flushed.iter().filter(|segment| segment.size_bytes() > 0) {
-            // The next segment starts at or below the recovery point, so this one is closed and flushed.
-            let is_final = Some(segment.base_offset()) < unfinished;
+            // A size is final if the next segment starts at or below the recovery point, so that this one is closed and flushed. The size 0
+            // means that it is not known yet.
+            let is_final = Some(segment.base_offset()) < first_unflushed;
             let bytes = if is_final { segment.size_bytes() } else { 0 };
             current.segments.insert(segment.base_offset(), bytes);
         }
+        // The log start offset is stored only if the first base offset does not imply it.
         if list.first().is_some_and(|s| s.base_offset() < start) {
             current.log_start = start;
         }
         if matches!(self.add_to_manifest(current), Ok(true)) {
-            *listed_to = last;
+            *listed_to = last_flushed;
         }
     }
 

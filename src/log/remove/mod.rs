@@ -3,6 +3,9 @@
 //! A deleted segment is first *retired*: its files are renamed to `.deleted`. They are removed after `file.delete.delay.ms`, or at the next
 //! startup. Readers keep them open meanwhile.
 //!
+//! Before a segment is deleted or changed, it is *unlisted*: removed from the manifest, so that startup does not report it as lost. A
+//! *rule* is a flag in `config.rules` that selects between Kafka's behaviour and klog's own.
+//!
 //! Implements tests/spec/log.md 11.5 and tests/spec/manager.md 5.9.
 
 mod full_disk;
@@ -76,9 +79,10 @@ impl Remover {
         self.lock_after_syncs(upto, || self.published.end_offset())
     }
 
-    /// As [`Self::lock_for_deletion`], for deleting the oldest segments. Under the rule `retains_on_roll`, the segment that has rolled last
-    /// may stay unsynced like the active one, unless it is deleted. That deletion follows the roll at once, so the writer would otherwise
-    /// wait for the disk after every segment.
+    /// As [`Self::lock_for_deletion`], for deleting the oldest segments.
+    ///
+    /// Under the rule `retains_on_roll`, retention runs right after each roll. The segment that has rolled last may then stay unsynced like
+    /// the active one, unless it is deleted. Otherwise the writer would wait for the disk after every segment.
     fn lock_for_retention(&self, upto: Offset) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
         self.lock_after_syncs(upto, || match self.published.segments().as_slice() {
             [.., rolled_last, _active] if self.local.config().rules.retains_on_roll => {
@@ -88,18 +92,18 @@ impl Remover {
         })
     }
 
-    /// Takes both locks once the rolled segments are durable up to `upto` and up to `synced_end()`.
+    /// Takes both locks once the rolled segments are durable up to `upto` and up to `required_end()`, which is called under the flush lock.
     fn lock_after_syncs(
         &self,
         upto: Offset,
-        synced_end: impl FnOnce() -> Offset,
+        required_end: impl FnOnce() -> Offset,
     ) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
         let flush = self.lock_and_resume()?;
         self.local.check_open()?;
         // Without this sync, power loss could remove a new log but keep its checkpointed log start offset, which would hide the first
         // records of a re-created log.
         flush.sync_dir_if_new_or_inherited()?;
-        let mut writer = flush.sync_rolled(synced_end())?;
+        let mut writer = flush.sync_rolled(required_end())?;
         // More segments may have rolled during those syncs. Of these, only the ones that end at or below `upto` must be durable too.
         if upto <= writer.end() && !writer.sync_state().unsynced().is_empty() {
             drop(writer);
@@ -174,10 +178,10 @@ impl Remover {
     pub(super) fn remove_due(&self, now: TimestampMs) -> Result<Option<TimestampMs>> {
         self.local.check_changeable()?;
         self.local.health().check()?;
-        let next_due = || self.retired.lock().pop_front_if(|(_, due)| *due <= now);
+        let pop_due = || self.retired.lock().pop_front_if(|(_, due)| *due <= now);
         let mut requeued = Vec::new();
         let mut outcome = Ok(());
-        while let Some((base, due)) = next_due() {
+        while let Some((base, due)) = pop_due() {
             // Readers may still open these files by name, so they must stay for now.
             if self.is_listed_as_deleted(base) {
                 requeued.push((base, due));

@@ -66,6 +66,7 @@ impl Remover {
             now,
         )
         .map_err(|e| local.record_error(e))?;
+        // The new `.log` gets the permissions of the one that it will replace.
         if let Some(old) = self.published.segments().floor(base) {
             let [old, new] =
                 [old, writer.segment()].map(|segment| segment.path(SegmentFileKind::Log));
@@ -74,6 +75,7 @@ impl Remover {
         Ok(writer)
     }
 
+    /// Removes the files that [`Self::create_cleaned`] has created for `base`.
     pub(crate) fn discard_cleaned(&self, base: Offset) -> Result<()> {
         remove_files(self.local.fs(), &self.local.dir(), base, FileState::Cleaned)?;
         self.cleaned_bases.lock().remove(&base);
@@ -117,24 +119,27 @@ impl Remover {
     }
 
     /// Takes the flush lock, and runs the checks and preparations before step 1. A failure here leaves the log's segments unchanged.
+    ///
+    /// It also removes the `old` segments from the manifest. Until the returned [`Unlisted`] guard is dropped, the background task that
+    /// updates the manifest cannot add them again.
     fn prepare_swap(
         &self,
         new: &[Arc<Segment>],
         old: &[Arc<Segment>],
         truncations: TruncationCount,
     ) -> Result<(FlushGuard<'_>, Unlisted<'_>, Swap)> {
-        // This first `unlist` does the syncs before any lock is taken, so that appends do not wait for them.
+        // The manifest is updated twice. This first update does the syncs before any lock is taken, so that appends do not wait for them.
         let is_deleted = |base| old.iter().any(|segment| segment.base_offset() == base);
         let _early = self.unlist(&is_deleted)?;
         // The flush lock excludes truncation, retention and moves. Appends only touch later segments, so the append lock is released after
         // the check. `Offset::ZERO` means that segments which roll during this call need no sync: the swap does not replace them.
         let (flush, writer) = self.lock_for_deletion(Offset::ZERO)?;
         self.check_replaceable(&writer, old, truncations)?;
-        let active = writer.active().base_offset();
+        let active_base = writer.active().base_offset();
         drop(writer);
         // A replay of the journal writes batches to their old file positions, which would corrupt a new segment.
-        self.local.release_from_journal(active)?;
-        // The second call of `unlist`, under the flush lock, is the one that the swap relies on.
+        self.local.release_from_journal(active_base)?;
+        // The second update, under the flush lock, is the one that the swap relies on.
         let unlisted = self.unlist(&is_deleted)?;
         let failed = |e| self.local.record_error(e);
         // Readers keep using the files while their names change.
@@ -274,8 +279,11 @@ impl Remover {
         Ok(())
     }
 
-    /// If the segment has aborted transactions, renames its `.log` durably before its other files. A live `.log` without its
-    /// transaction index would make the aborted records visible.
+    /// If the segment has aborted transactions, renames its `.log` durably before its other files. Otherwise power loss could leave a live
+    /// `.log` without its transaction index, which would make the aborted records visible:
+    /// - On the way to `.deleted`, only the rename of the index might survive.
+    /// - On the way from `.swap` to live, the same might happen. Startup would then take the live index for that of an old segment, delete
+    ///   it, and give the `.log` its live name.
     fn rename_log_first(&self, segment: &Segment, to: FileState) -> Result<()> {
         if segment.state() == to || segment.aborted_txns()?.is_empty() {
             return Ok(());

@@ -121,15 +121,16 @@ fn expired_prefix(
 /// Reads the largest timestamps into `ages`, up to the first segment that has not expired.
 ///
 /// A segment that was written under a wrong clock can have a timestamp far in the future, which would stop retention by age. Only a log
-/// that follows Kafka accepts that. A segment is *future-dated* if an append would now reject its timestamp as too far ahead.
+/// with the rule `follows_kafka` accepts that. A segment is *future-dated* if an append would now reject its timestamp as too far ahead.
 /// Such a segment is really older than the segments after it, so it expires when they do.
 ///
 /// But the present clock may be the wrong one, and a few records that were stamped by it must not delete a whole log. So:
 /// - The expired later segments must have at least as many bytes as the future-dated ones.
 /// - The modification times of their files must have expired too, because a program can give new records old timestamps.
 ///
-/// With the rule `has_strict_max_age`, any timestamp after `now` makes a segment future-dated. A sender with a fast clock may put one
-/// into every segment, so such a segment also expires by the time of its last write. No record is younger than that.
+/// With the rule `has_strict_max_age` (`retention.ms` is the maximum age that a store promises), any timestamp after `now` makes a segment
+/// future-dated. A sender with a fast clock may put one into every segment, so such a segment also expires by the time of its last write.
+/// No record is younger than that.
 fn read_ages(
     ages: &mut [SegmentAge],
     segments: &[&Arc<Segment>],
@@ -147,6 +148,7 @@ fn read_ages(
     let mut unmatched_bytes = 0;
     for (index, segment) in segments.iter().enumerate() {
         let mut time = segment.largest_timestamp()?;
+        // A truncated time index can hide a later timestamp, so an expired one is confirmed against the batch headers.
         if has_expired(time) {
             time = time.max(segment.proven_max_timestamp()?.timestamp);
         }
@@ -155,9 +157,9 @@ fn read_ages(
         if is_distrusted && segment.modified()?.0 >= time.0.saturating_sub(CLOCK_ERROR_MS_MIN) {
             time = time.min(segment.modified()?);
         }
-        let latest_ms = if is_distrusted { now.0 } else { latest_ms };
+        let future_after_ms = if is_distrusted { now.0 } else { latest_ms };
         ages[index].largest_timestamp = time;
-        if !config.rules.follows_kafka && time.0 > latest_ms {
+        if !config.rules.follows_kafka && time.0 > future_after_ms {
             future_dated.push(index);
             unmatched_bytes += segment.size_bytes();
         } else if !has_expired(time)
@@ -234,7 +236,8 @@ impl Remover {
         let mut input = RetentionInput::of(
             config,
             self.published.start_offset(),
-            // Stopping at the last stable offset means that a transaction is never committed without its first records.
+            // The offset from which no record expires. Stopping at the last stable offset means that a transaction is never committed
+            // without its first records.
             if config.rules.follows_kafka {
                 watermarks.high_watermark
             } else {
@@ -269,10 +272,10 @@ impl Remover {
         let mut count = expired_segments(&ages, &without_age);
         // Under this rule, the segments that all groups have consumed expire too, whatever their age.
         if config.rules.deletes_when_consumed && has_groups {
-            let is_small = ages
+            let keeps_active = ages
                 .last()
                 .is_some_and(|active| active.size_bytes < CONSUMED_ACTIVE_BYTES_MIN);
-            let candidates = &ages[..ages.len() - usize::from(is_small)];
+            let candidates = &ages[..ages.len() - usize::from(keeps_active)];
             if candidates.len() > count {
                 let unconsumed = first_unconsumed().min(input.high_watermark);
                 // Not a binary search: after a concurrent roll, the last `upper` is an older log end, below the one before it.
@@ -291,8 +294,8 @@ impl Remover {
                 input.now,
                 age_max_ms,
             )?;
-            let by_age = expired_segments(&ages, &input);
-            if by_age > count {
+            let count_with_age = expired_segments(&ages, &input);
+            if count_with_age > count {
                 let kept_from = if config.rules.has_strict_max_age {
                     first_dead_job()
                 } else {
@@ -301,7 +304,7 @@ impl Remover {
                 // Age deletes only the segments below `kept_from`. Those that have expired for another reason stay expired.
                 count = ages
                     .partition_point(|age| age.upper <= kept_from)
-                    .clamp(count, by_age);
+                    .clamp(count, count_with_age);
             }
         }
         let expired = ages.get(..count).unwrap_or_default();

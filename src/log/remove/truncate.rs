@@ -102,7 +102,7 @@ impl Remover {
         let plan = kept.plan_truncation(target)?;
         let aborted = plan.aborted();
         let first_removed = plan.first_removed();
-        // `kept` is unlisted too, because it becomes shorter.
+        // `kept` is removed from the manifest too, because it becomes shorter than the size that is stored there.
         let _unlisted = self.unlist_for_truncation(&|base| base >= kept.base_offset(), end)?;
         let list = segments.without_above(kept.base_offset());
         let above = &segments.as_slice()[list.len()..];
@@ -157,13 +157,19 @@ impl Remover {
         let all = self.published.segments();
         // All readable records are removed, so the first removed offset is the old log start offset.
         let first_removed = self.published.start_offset();
-        let none = SegmentList::new([]);
+        let no_segments = SegmentList::new([]);
         // The high watermark is never below the log start offset, even if that exceeds the log end offset (see `truncate_fully`).
         let high_watermark = target.max(start);
-        // `Offset::ZERO` reports all records as removed: the call raises it to the old log start offset.
-        writer.begin_truncation(none, start, high_watermark, target, Offset::ZERO, || {
-            Ok(None)
-        })?;
+        // `Offset::ZERO` is passed as the first removed offset, which reports all records as removed. The closure returns no active
+        // segment.
+        writer.begin_truncation(
+            no_segments,
+            start,
+            high_watermark,
+            target,
+            Offset::ZERO,
+            || Ok(None),
+        )?;
         let rest = Truncation {
             next: Step::Files {
                 deleted: all.as_slice().to_vec(),

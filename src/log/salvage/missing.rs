@@ -16,7 +16,7 @@ use crate::types::Offset;
 pub(crate) fn proven_end(stored: &Manifest, recovery_point: Offset) -> Offset {
     // A segment is listed only once it has a synced record.
     let listed = stored.segments.keys().map(|base| base.next());
-    // An interrupted salvage has stored its end in this way.
+    // An interrupted salvage has stored the missing end of the log as a loss that is not accepted yet.
     let unaccepted = stored.lost.iter().filter(|lost| !lost.is_accepted);
     let lost = unaccepted.map(|lost| lost.offsets.end);
     let ends = listed.chain(lost).filter(|end| *end < Offset::MAX);
@@ -24,10 +24,10 @@ pub(crate) fn proven_end(stored: &Manifest, recovery_point: Offset) -> Offset {
 }
 
 impl Salvage {
-    /// Adds the offsets from `end`, where the salvaged batches end, to `proven_end` to the losses.
+    /// Records that the end of the log is missing: the offsets from `end`, where the salvaged batches end, up to `proven_end`.
     pub(super) fn add_missing_end(&mut self, end: Offset, proven_end: Offset) {
         self.missing_end = Some(proven_end);
-        // A last segment that was emptied is no longer the last.
+        // The new loss covers everything from `end` on, so it replaces the listed segments and the unaccepted losses there.
         self.manifest.segments.retain(|base, _| *base < end);
         let lost = &mut self.manifest.lost;
         lost.retain(|lost| lost.is_accepted || lost.offsets.start < end);
@@ -57,7 +57,7 @@ impl Salvage {
         self.store_manifest(fs, dir)
     }
 
-    /// Describes the losses that are not accepted yet.
+    /// Returns the losses that are not accepted yet.
     pub(crate) fn missing(&self) -> impl Iterator<Item = &LostSegment> {
         self.manifest.lost.iter().filter(|lost| !lost.is_accepted)
     }

@@ -5,6 +5,9 @@
 //!
 //! A transaction whose marker may be lost gets a new marker at one of the lost offsets. It is a commit only if other files prove that
 //! ([`outcome`]). If there are too few lost offsets for all new markers, the batches of the remaining transactions become fillers too.
+//!
+//! Records can also be *missing*: their segment, or the end of the log, is gone. Salvage *accepts* such a loss: it marks it in the
+//! manifest, so that the log loads again ([`missing`]).
 
 mod markers;
 mod missing;
@@ -51,9 +54,9 @@ pub(crate) struct Salvage {
     pub(crate) aborted: u64,
     /// The number of intact records after the first corrupt range, which a truncation would remove.
     pub(crate) rescued: u64,
-    /// The log's manifest, with all that is missing.
+    /// The log's manifest, with all losses that were found.
     manifest: Manifest,
-    /// The log end offset, if the records before it are missing.
+    /// If the end of the log is missing, the log end offset that it had, which salvage restores.
     missing_end: Option<Offset>,
 }
 
@@ -126,14 +129,16 @@ impl Salvage {
                     Step::End => break,
                 }
             }
-            let is_lost = planner
+            // Missing records between this segment and the next may have included transaction markers.
+            let precedes_missing = planner
                 .plan
                 .missing()
                 .any(|lost| lost.offsets.start < limit && lost.offsets.end > next);
-            if limit < Offset::MAX && is_lost {
+            if limit < Offset::MAX && precedes_missing {
                 planner.end_txns_in_gap(index, next..limit)?;
             }
         }
+        // So may the synced records that are missing at the end of the log.
         if missing_tail(&**fs, &dir, next, Offset::ZERO, proven_end)?.is_some() {
             if let Some(last) = segments.len().checked_sub(1) {
                 planner.end_txns_in_gap(last, next..proven_end)?;
@@ -161,6 +166,7 @@ pub(super) fn known_end(lost: &Corruption, segment: &Segment, recovery_point: Of
     end.min(highest_offset(segment)).max(lost.offsets.start)
 }
 
+/// Returns the highest offset that the segment can hold.
 fn highest_offset(segment: &Segment) -> Offset {
     let base = segment.base_offset().0;
     Offset(base.saturating_add(i64::from(MAX_RELATIVE_OFFSET)))
@@ -356,6 +362,7 @@ impl Planner<'_> {
         Ok(BatchBuilder::new().finish(&options)?.to_vec())
     }
 
+    /// Plans to replace a `range` of the file of the segment at `index` with `bytes`.
     fn replace(&mut self, index: usize, range: Range<u64>, bytes: Vec<u8>) {
         let segment = &self.segments[index];
         let rewrite = self.plan.rewrites.entry(segment.base_offset());

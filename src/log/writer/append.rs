@@ -38,7 +38,8 @@ use crate::types::{LeaderEpoch, MAX_RELATIVE_OFFSET, Offset, TimestampMs};
 
 /// Batches that have passed the checks which need no state of the log.
 pub(crate) enum Incoming<'b> {
-    /// One batch of a leader append: it gets its offset and epoch under the append lock.
+    /// One batch of a leader append: it gets its offset and epoch under the append lock. Its offsets are reported to the `witness` before
+    /// the write, and the witness can still reject it.
     Assigned {
         bytes: &'b mut [u8],
         header: BatchHeader,
@@ -408,10 +409,10 @@ impl WriterGuard<'_> {
         } else {
             Some(segment.aborted_txns()?.len())
         };
-        let has_epochs = state.epoch_file_covers(stamped.headers);
+        let are_epochs_stored = state.epoch_file_covers(stamped.headers);
         // A rollback needs the segment's file to be open. If the append also writes the epoch file or the transaction index, the pool must
         // not close the segment's file to open those.
-        let opened = if has_epochs && aborted.is_empty() {
+        let opened = if are_epochs_stored && aborted.is_empty() {
             segment.file().ready().map(|()| None)
         } else {
             segment.file().keep_open()
@@ -429,7 +430,7 @@ impl WriterGuard<'_> {
         for txn in &aborted {
             stored = stored.and_then(|()| state.active.segment().append_aborted(txn));
         }
-        if stored.is_ok() && !has_epochs {
+        if stored.is_ok() && !are_epochs_stored {
             stored = state.store_epochs_of(stamped.headers);
         }
         if let Err(error) = stored {
@@ -440,6 +441,7 @@ impl WriterGuard<'_> {
         // Nothing can fail from here on.
         state.active.commit(stamped.headers);
         if let Some(changes) = changes {
+            // With `dates_producers`, a producer expires by the time of its last append, not by the timestamps of its records.
             let append_time = config.dates_producers().then(|| self.local.clock().now());
             changes.merge_into(state.producers.producers_mut(), append_time);
         }
@@ -448,8 +450,8 @@ impl WriterGuard<'_> {
         Ok(())
     }
 
-    /// Undoes a write that failed with `error`, and returns the error to report. `txn_index_len` is the previous number of entries in the
-    /// transaction index, if the append adds any.
+    /// Undoes a write that failed with `error`, and returns the error to report. `may_have_batch` says whether a whole batch may have
+    /// reached the file. `txn_index_len` is the previous number of entries in the transaction index, if the append adds any.
     #[cold]
     fn roll_back(
         &mut self,

@@ -68,9 +68,9 @@ impl WriterGuard<'_> {
         config: &LogConfig,
     ) -> Result<Option<Attempt>> {
         if self.state.sync.has_stray_snapshot() {
-            // A stray snapshot would lie between the batches of this log's earlier journal entries and those of the new entry. A replay
-            // takes a snapshot between two entries as a sign that another program has recovered or truncated the log. It may then skip the
-            // new entry (`log/redo.rs`).
+            // A *stray* producer snapshot is one inside the active segment, as a failed roll or a summary leaves. It would lie between the
+            // batches of this log's earlier journal entries and those of the new entry. A replay takes a snapshot between two entries as a
+            // sign that another program has recovered or truncated the log. It may then skip the new entry (`log/redo.rs`).
             //
             // So the earlier entries are made obsolete, and a replay starts with the new one.
             self.local.release_from_journal(Offset::MAX)?;
@@ -89,17 +89,17 @@ impl WriterGuard<'_> {
         // The records below the recovery point are normally durable too. But deleting records raises the recovery point to the log start
         // offset without a sync. So the recovery point proves a flush only if it is above the log start offset.
         let recovery_point = self.published.recovery_point();
-        let durable = if recovery_point > self.published.start_offset() {
+        let durable_below = if recovery_point > self.published.start_offset() {
             journaled.max(recovery_point)
         } else {
             journaled
         };
         let segment = self.active();
         let size = segment.size_bytes();
-        if durable >= self.end() || size == 0 {
+        if durable_below >= self.end() || size == 0 {
             return Ok(Tail::Empty);
         }
-        let from = segment.position_of(durable.max(segment.base_offset()), size)?;
+        let from = segment.position_of(durable_below.max(segment.base_offset()), size)?;
         let Some(from) = from.filter(|from| size - from <= bytes_max) else {
             return Ok(Tail::NeedsSync);
         };

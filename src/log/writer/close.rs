@@ -47,7 +47,7 @@ impl WriterGuard<'_> {
             return Ok(None);
         };
         let has_rolled = at_load.active.as_ptr() != Arc::as_ptr(self.active());
-        // A stray snapshot may be unsynced.
+        // A changed version means that records were removed. A stray snapshot (one inside the active segment) may be unsynced.
         if has_rolled
             || at_load.version != self.published.version()
             || self.state.sync.has_stray_snapshot()
@@ -73,7 +73,7 @@ impl WriterGuard<'_> {
         let needs_no_snapshot =
             (state.producers).needs_no_snapshot(&self.local.config(), segments.as_slice());
         let is_snapshot_ready = if is_only_appended {
-            // Recovery leaves an empty snapshot unsynced.
+            // Recovery leaves an empty snapshot unsynced, so it is synced now.
             state.producers.sync_inherited()?;
             // A small log of a store may need no snapshot (see the module comment). `reuse_snapshot` returns true in two more cases:
             // - The snapshot at the log end offset exists already.

@@ -1,8 +1,11 @@
-//! The rolls that klog derives from a log's limits: the rules `derives_roll_size` and `rolls_by_clock`.
+//! Decides when a log rolls under two rules of klog's own.
 //!
-//! A segment rolls by age once both its timestamps and the clock have advanced by the roll age. The timestamps alone would roll a backfill
-//! at each record. The clock alone would roll at each start of a program that appends late events, because no file says when a loaded
-//! segment was started.
+//! With `derives_roll_size`, the roll size depends on the size of the closed segments. It grows if the log far exceeds `retention.bytes`,
+//! so that a stalled consumer does not leave countless small segments. In a compacted log it is capped in proportion to the log's size.
+//!
+//! With `rolls_by_clock`, a segment rolls by age once both its timestamps and the clock have advanced by the roll age. The timestamps alone
+//! would roll a backfill at each record. The clock alone would roll at each start of a program that appends late events, because no file
+//! says when a loaded segment was started.
 
 use super::roll::{RollInput, should_roll};
 use super::{State, WriterGuard};
@@ -16,7 +19,7 @@ use crate::types::{Offset, TimestampMs};
 pub(super) struct DerivedRoll {
     /// A segment that starts below this offset had records when the log was loaded.
     loaded_below: Offset,
-    /// `None` after a roll, until an append needs it.
+    /// The cached totals of the closed segments. `None` after a roll, until an append needs them.
     closed: Option<ClosedSegments>,
 }
 
@@ -96,12 +99,14 @@ impl State {
                     return true;
                 }
             }
+            // The age is decided above, so `should_roll` must not apply Kafka's rule for it.
             input.max_age_ms = i64::MAX;
         }
         should_roll(&input).is_some()
     }
 
-    /// When the active segment was started, on the clock. `first` is the timestamp of its first batch.
+    /// Returns when the active segment was started. No file records that for a loaded segment, so `first`, the timestamp of its first
+    /// batch, is used for it.
     fn start_time(&self, first: TimestampMs) -> TimestampMs {
         let active = self.active.segment();
         if active.base_offset() < self.derived.loaded_below {

@@ -81,7 +81,7 @@ impl State {
         let is_small = bytes <= APPEND_BYTES_MAX;
         // A mapped append makes its batch visible by storing one length field, so it takes only a single batch.
         let maps = config.maps_appends && is_small && !follows_sync && stamped.headers.len() == 1;
-        // `fills_for_syncs` is false only if the configuration states `preallocate=false`.
+        // Write the next step once the zeros run out. `fills_for_syncs` is false only if the configuration states `preallocate=false`.
         if is_small && !self.active.has_zeros_for(bytes) {
             if maps {
                 // Large pages of the page cache are faster to map, and small ones are faster to sync.

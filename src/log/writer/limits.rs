@@ -193,7 +193,7 @@ impl WriterGuard<'_> {
             // The directory sums these two over its logs, so this log contributes 0 or 1 to each.
             partitions: is_rewritten.into(),
             merging: merges.into(),
-            // A log itself asks for no extra reserve.
+            // `relief` is extra reserve, for which a log itself does not ask.
             relief: 0,
         });
     }

@@ -12,6 +12,9 @@
 //!
 //! A log is *frozen* while it is moved or deleted: other changes wait until it is *thawed*.
 //!
+//! The producer state has a *map end* (Kafka's `mapEndOffset`): it reflects all batches below that offset, and a snapshot is taken there. A
+//! *rule* is a flag in `config.rules` that selects between Kafka's behaviour and klog's own.
+//!
 //! Implements tests/spec/log.md 1.5-1.7 and tests/spec/state.md 5.1-5.3, 8.
 
 mod append;
@@ -92,8 +95,10 @@ struct State {
     sync: SyncState,
     /// Lets a clean shutdown skip syncs. `None` unless all files were durable or empty after loading, and only appends have followed.
     at_load: Option<StateAtLoad>,
+    /// The state for the roll size and age that klog derives from the log's limits.
     derived: derived_roll::DerivedRoll,
     limits: Limits,
+    /// Decides when to write zeros ahead of the appends.
     fills: fill::FillHistory,
     /// The failure that left the files in a state which only loading the log again can repair.
     broken: Option<Error>,
@@ -218,6 +223,7 @@ impl Writer {
         (!state.is_frozen).then(|| self.guard(state, order))
     }
 
+    /// Takes the append lock, and waits while the log is frozen. `order` registers it with the check of the lock order.
     #[inline]
     fn lock_as(&self, order: Option<Held>) -> WriterGuard<'_> {
         let mut guard = self.guard(self.state.lock(), order);
@@ -355,6 +361,8 @@ impl WriterGuard<'_> {
             let partly_deleted = &self.state.partly_deleted;
             first_unstable = partly_deleted.first_unstable(self.producers());
         }
+        // The first unstable offset also counts a transaction whose marker is still above the high watermark. The first undecided offset
+        // counts only the transactions without a marker.
         let mut first_undecided = None;
         if first_unstable.is_some() && !self.local.config().rules.has_kafka_semantics {
             first_undecided = self.first_open_txn().map(|(offset, _)| offset);
@@ -464,12 +472,12 @@ impl WriterGuard<'_> {
         !self.producers().is_empty() && !self.local.config().rules.follows_kafka
     }
 
-    /// Frees the snapshot of a log without records once its producers have expired, because no roll would replace it.
+    /// Removes the producer snapshot of a log without records once all its producers have expired. No roll would ever replace that file.
     pub(super) fn remove_expired_snapshot(&mut self) -> Result<()> {
         let base = self.active().base_offset();
         let producers = &self.state.producers;
-        if base == self.state.end
-            && base == self.published.start_offset()
+        let has_no_records = base == self.state.end && base == self.published.start_offset();
+        if has_no_records
             && !self.local.config().rules.follows_kafka
             && producers.producers().is_empty()
             && producers.current_offset() == Some(base)

@@ -142,7 +142,8 @@ impl Changes {
         entries
     }
 
-    /// Applies the changes. Call this only after the batches are written. The producers expire by `append_time`, if there is one.
+    /// Applies the changes. Call this only after the batches are written. If there is an `append_time`, the expiry of the producers counts
+    /// from it.
     pub(super) fn merge_into(self, producers: &mut Producers, append_time: Option<TimestampMs>) {
         for staged in self.staged {
             let producer_id = staged.producer_id();

@@ -122,7 +122,8 @@ pub(super) fn draw_jitter_ms(config: &LogConfig) -> i64 {
 }
 
 impl WriterGuard<'_> {
-    /// Rolls to a segment at `base` for an append, and defers the sync if that is safe. `append.rs` defines `may_flush`.
+    /// Rolls to a segment at `base` for an append, and defers the sync if that is safe. `may_flush` is true if the append is synced or
+    /// `flush.messages` is set.
     #[cold]
     pub(super) fn roll_for_append(&mut self, base: Offset, may_flush: bool) -> Result<RollStep> {
         let local = self.local;
@@ -227,8 +228,8 @@ impl WriterGuard<'_> {
                 remove_file_if_exists(local.fs(), &path_of(&dir, base, kind))?;
             }
         }
-        // The producer snapshot is written before the segment. If the roll then fails, the snapshot is stray, so the flag stays set until
-        // the roll has succeeded.
+        // The producer snapshot is written before the segment. If the roll then fails, the snapshot is *stray*: at no segment's base
+        // offset. So the flag stays set until the roll has succeeded.
         self.state.producers.set_map_end(base);
         self.state.sync.set_stray_snapshot(true);
         self.state.producers.take_roll_snapshot()?;
@@ -249,7 +250,8 @@ impl WriterGuard<'_> {
             old.close();
         }
         self.state.sync.set_stray_snapshot(false);
-        // A gap that a truncation has left now lies before the new segment, so it needs no further roll.
+        // A gap that a truncation has left now lies before the new segment, so it needs no further roll, and no longer limits the
+        // checkpointed recovery point.
         self.state.has_unrecorded_gap = false;
         self.published.limit_for_truncation(Offset::MAX);
         self.state.limits.segment_closed();

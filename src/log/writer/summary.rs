@@ -45,14 +45,14 @@ impl WriterGuard<'_> {
         // The latest summary of this segment is kept.
         let previous = obsolete.pop_if(|at| *at > segment.base_offset());
         // The approximate file position of an offset: that of the nearest offset index entry at or below it.
-        let position = |offset| {
+        let position_near = |offset| {
             segment.with_indexes(|indexes| {
                 let entry = indexes.floor_offset(offset)?;
                 Ok(entry.map_or(0, |entry| u64::from(entry.position)))
             })
         };
-        let summarized_bytes = previous.map_or(Ok(0), position)?;
-        if position(self.published.durable_offset())? < summarized_bytes + SUMMARY_BYTES_MIN {
+        let summarized_bytes = previous.map_or(Ok(0), position_near)?;
+        if position_near(self.published.durable_offset())? < summarized_bytes + SUMMARY_BYTES_MIN {
             return Ok(None);
         }
         self.check_writable()?;

@@ -131,7 +131,7 @@ impl SyncState {
         }
     }
 
-    /// True after a synchronous roll, and for an inherited log.
+    /// Whether directory entries must be synced before the next append: after a synchronous roll, and in an inherited log.
     pub(super) fn needs_flush_before_any_append(&self) -> bool {
         matches!(
             self.entries,
@@ -139,8 +139,9 @@ impl SyncState {
         )
     }
 
-    /// The flush after such an append would also sync a new log's directory, or the segments of deferred rolls. If one of those syncs
-    /// failed, the append would fail although its records are already in the log. So they come first.
+    /// Whether a flush must precede an append that is itself flushed. The flush after it would otherwise also sync a new log's directory,
+    /// or the segments of deferred rolls. If one of those syncs failed, the append would fail although its records are already in the log.
+    /// So they come first.
     pub(super) fn needs_flush_before_synced_append(&self) -> bool {
         self.needs_flush_before_any_append() || self.is_new_log() || !self.unsynced.is_empty()
     }

@@ -48,6 +48,7 @@ impl WriterGuard<'_> {
                 segment_base: segment.map_or(offset, |s| s.base_offset()),
                 position: segment.map_or(0, |s| s.size_bytes()),
             };
+            // Until `record_gap` has recorded the gap, a checkpointed recovery point after the last batch would look like lost records.
             self.published
                 .limit_for_truncation(segment.map_or(Offset::ZERO, |s| s.base_offset()));
             self.state.sync.truncated();
@@ -80,7 +81,7 @@ impl WriterGuard<'_> {
             remove_file_if_exists(self.local.fs(), &path_of(&self.local.dir(), base, kind))?;
         }
         self.state.active.truncate_file()?;
-        // A segment that a view still maps was replaced by a shorter copy, which readers must find.
+        // If a zero-copy read still uses the removed bytes, the segment was replaced by a shorter copy, which readers must find.
         let kept = self.active();
         self.published.add_segment(kept);
         kept.keep_aborted(aborted)?;
@@ -126,12 +127,14 @@ impl WriterGuard<'_> {
     /// descriptors. The gap then stays unrecorded, and the next append starts a new segment instead of continuing after the gap.
     pub(crate) fn record_gap(&mut self, first_removed: Offset) -> Result<()> {
         self.try_record_gap(first_removed)?;
+        // Lift the limit that `begin_truncation` has put on the checkpointed recovery point. With an unrecorded gap, the next roll does.
         if !self.state.has_unrecorded_gap {
             self.published.limit_for_truncation(Offset::MAX);
         }
         Ok(())
     }
 
+    /// Writes the gap to the writer history if it can, and sets `has_unrecorded_gap` if the next append must roll.
     fn try_record_gap(&mut self, first_removed: Offset) -> Result<()> {
         let end = self.state.end;
         let gap = first_removed.min(end)..end;

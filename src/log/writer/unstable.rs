@@ -95,7 +95,8 @@ impl PartlyDeletedTxns {
         remaining.chain(first_intact).min()
     }
 
-    /// Returns the first remaining offset of the open transaction that stops readers, as of the last search, and its producer.
+    /// Returns the lowest first remaining offset of any open transaction, as of the last search, and that transaction's producer. `start`
+    /// is the log start offset.
     pub(super) fn first_open(
         &self,
         producers: &Producers,
