@@ -290,6 +290,7 @@ impl Manager {
                 let first_dirty = || self.first_dirty_offset(log);
                 self.limit_warnings.check_short_run(log, first_dirty);
             }
+            // The delay of a deleted log starts again at each open, so a program with short runs would never remove it otherwise.
             if logs.iter().any(|log| log.counts().bytes_in > 0) {
                 self.dirs.deletions().remove_inherited(&self.context);
             }
@@ -661,16 +662,16 @@ impl Manager {
     /// lowered, and a [`crate::EventKind::Repaired`] event reports that.
     pub fn committed_offset(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
         loop {
-            let dir = log.dir();
+            let dir_before = log.dir();
             let position = self.groups.committed_offset(log, group)?;
             // The owner may have moved a consumer's log, and its group files with it.
             if log.has_read_only_manager()
                 && self.dirs.all().len() > 1
-                && !exists(self.context.fs(), &dir)?
+                && !exists(self.context.fs(), &dir_before)?
             {
                 log.refresh_at_end()?;
             }
-            if !log.has_read_only_manager() || log.dir() == dir {
+            if !log.has_read_only_manager() || log.dir() == dir_before {
                 return Ok(position);
             }
         }
@@ -733,6 +734,7 @@ impl Manager {
         self.groups.resume(log, group, reset, options)
     }
 
+    /// Commits `offset` for `group`, or deletes its position for `None`. Frees space and tries again if there is none.
     fn store_position(
         &self,
         log: &Log,
@@ -743,14 +745,14 @@ impl Manager {
         let create =
             |partition: &_, overrides: &_| self.get_or_create_internal(partition, None, overrides);
         self.groups.recall_tombstones(log, group);
-        let store = || {
+        let commit_and_compact = || {
             if let Some(offsets) = self.groups.commit(log, group, offset, durability, create)? {
                 self.compaction.compact_now(&offsets);
             }
             Ok(())
         };
         let on_roll = self.reclaim.on_roll();
-        on_roll.retrying_if_full(None, || self.context.essential(store))
+        on_roll.retrying_if_full(None, || self.context.essential(commit_and_compact))
     }
 
     /// The present statistics. CLOSED after a close.

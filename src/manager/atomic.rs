@@ -1,4 +1,6 @@
 //! Atomic writes. Each thread validates and encodes its own, and the leader of the directory's queue stores all that wait.
+//!
+//! A `Refusal` is the error of an attempt, with the space that it needed. Its `at` holds two indexes: of the write, and of the item in it.
 
 use std::sync::Arc;
 
@@ -25,7 +27,7 @@ impl Manager {
         }
         self.context.check_writable()?;
         let losses = Losses::after(batch.admitted);
-        let chosen = batch.admitted.map(|write| write.rank);
+        let admitted_rank = batch.admitted.map(|write| write.rank);
         while let Err(Refusal { error, at, request }) = self.try_write(items) {
             let at = at.map(|(_, item)| item);
             let item = &items[at.unwrap_or(0)];
@@ -34,7 +36,7 @@ impl Manager {
                 continue;
             }
             let rank = self
-                .free_space_for(items, item, chosen, error, request, &losses)
+                .free_space_for(items, item, admitted_rank, error, request, &losses)
                 .map_err(|error| {
                     batch.failed_item = at;
                     match at {
@@ -66,14 +68,14 @@ impl Manager {
         if outcome.is_ok() {
             self.finish_write(&mut items);
         }
-        let mut places = Vec::with_capacity(items.len());
+        let mut batch_and_item = Vec::with_capacity(items.len());
         let mut items = items.into_iter();
         for (index, (batch, count)) in batches.iter_mut().zip(counts).enumerate() {
             batch.items.extend(items.by_ref().take(count));
-            places.extend((0..count).map(|at| (index, at)));
+            batch_and_item.extend((0..count).map(|at| (index, at)));
         }
         outcome.map_err(|refusal| Refusal {
-            at: refusal.at.map(|(_, item)| places[item]),
+            at: refusal.at.map(|(_, item)| batch_and_item[item]),
             ..refusal
         })
     }
@@ -99,12 +101,14 @@ impl Manager {
         }
     }
 
-    /// Handles a refused write. Returns the rank for the next attempt, or the error if it is not a lack of space that can be resolved.
+    /// Handles a refused write. Returns the rank for the next attempt, or the error if it is not a lack of space that can be resolved. A
+    /// plain write first gets a higher rank if it qualifies for one, and only then is space freed. `admitted_rank` is the rank that the
+    /// caller has set in the batch, if any.
     fn free_space_for(
         &self,
         items: &[Item],
         failed: &Item,
-        chosen: Option<Rank>,
+        admitted_rank: Option<Rank>,
         error: Error,
         mut request: Request,
         losses: &Losses,
@@ -114,17 +118,21 @@ impl Manager {
         }
         let log = &failed.part.log;
         request.rank = failed.part.rank;
+        // A write without records, such as a commit, may use all reserves.
         if request.rank == Rank::Plain && appends(items).next().is_none() {
             return Ok(Rank::Essential);
         }
+        // A write that leads to free space may use the relief reserve, which a size limit keeps for that.
         if request.rank == Rank::Plain && log.has_relief_for(&error) {
-            let next = chosen.or_else(|| relief_rank(items));
-            if matches!(next, Some(Rank::Relief { .. })) && (chosen.is_some() || advances(items)) {
+            let next_rank = admitted_rank.or_else(|| relief_rank(items));
+            if matches!(next_rank, Some(Rank::Relief { .. }))
+                && (admitted_rank.is_some() || advances_holding_group(items))
+            {
                 // It frees records even if its keys are absent.
                 log.dir_health().space().note_freed_record();
             }
-            if let Some(next) = next.filter(|next| *next != Rank::Plain) {
-                return Ok(next);
+            if let Some(next_rank) = next_rank.filter(|rank| *rank != Rank::Plain) {
+                return Ok(next_rank);
             }
         }
         let is_topic_limit = matches!(error.bound(), Some(SpaceBound::Topic(_)));
@@ -143,8 +151,8 @@ impl Manager {
             // The program may wait for space on any log of the write.
             for item in items {
                 let commit = item.commit.as_ref();
-                let named = commit.map_or(&item.part.log, |commit| &commit.log);
-                named.note_refusal(Refused {
+                let awaited_log = commit.map_or(&item.part.log, |commit| &commit.log);
+                awaited_log.note_refusal(Refused {
                     request,
                     own_bytes,
                     log: Arc::downgrade(log),
@@ -154,12 +162,13 @@ impl Manager {
         freed
     }
 
+    /// Makes one attempt: prepares the items, queues them in their log directory, and waits until they are stored or refused.
     fn try_write(&self, items: &mut Vec<Item>) -> Outcome<()> {
         let mut home = None;
         // Commits come last, so that an invalid write creates no offsets log.
-        for commits in [false, true] {
+        for is_commit_round in [false, true] {
             for (at, item) in items.iter_mut().enumerate() {
-                if item.commit.is_some() == commits {
+                if item.commit.is_some() == is_commit_round {
                     self.with_rank(item.part.rank, || self.prepare_item(item, &mut home))
                         .map_err(|e| Refusal::of((0, at), e))?;
                 }
@@ -175,6 +184,7 @@ impl Manager {
         }
     }
 
+    /// Runs `work`, as an essential change if that is its `rank`.
     fn with_rank<T>(&self, rank: Rank, work: impl FnOnce() -> T) -> T {
         if rank == Rank::Essential {
             self.context.essential(work)
@@ -186,14 +196,19 @@ impl Manager {
     /// Does the part of the write that needs no lock. `home` is the log directory of the earlier items.
     fn prepare_item<'m>(&'m self, item: &mut Item, home: &mut Option<&'m LogDir>) -> Result<()> {
         if let Some(commit) = &item.commit {
-            let consumed = self.dir_of(&commit.log)?;
+            let consumed_dir = self.dir_of(&commit.log)?;
             let create = |partition: &_, overrides: &_| {
-                self.get_or_create_internal(partition, Some(home.unwrap_or(consumed)), overrides)
+                self.get_or_create_internal(
+                    partition,
+                    Some(home.unwrap_or(consumed_dir)),
+                    overrides,
+                )
             };
             item.part.log = self.groups.offsets_log_for(commit, create)?;
-            if !(consumed.holds(&item.part.log)
-                && commit.log.published().is_journaled_below(commit.offset))
-            {
+            // The consumed records must be durable before their commit. The journal of the commit's own directory may ensure that.
+            let is_journaled = consumed_dir.holds(&item.part.log)
+                && commit.log.published().is_journaled_below(commit.offset);
+            if !is_journaled {
                 commit.log.flush_appended(commit.offset)?;
             }
         }
@@ -260,6 +275,7 @@ impl Manager {
         }
     }
 
+    /// Stores all of these writes with one sync, or none. LOG_DIR_NOT_FOUND if one of their logs has left `dir`.
     fn store_writes(&self, dir: &LogDir, all: &mut [QueuedItems]) -> Outcome<()> {
         let _no_swap = self.registry.block_swaps();
         self.context.check_open()?;
@@ -318,15 +334,16 @@ fn appends(items: &[Item]) -> impl Iterator<Item = &Item> {
         .filter(|item| item.commit.is_none() && item.builder.record_count() > 0)
 }
 
-/// The rank of a write that appends only tombstones, or advances a group that holds records.
+/// The rank of a write that appends only tombstones, or advances a group that holds records. `None` for any other write.
 fn relief_rank(items: &[Item]) -> Option<Rank> {
     if appends(items).all(|item| item.part.only_deletes()) {
         return Some(Rank::Relief { loan: 0 });
     }
-    advances(items).then_some(Rank::Advance { loan: 0 })
+    advances_holding_group(items).then_some(Rank::Advance { loan: 0 })
 }
 
-fn advances(items: &[Item]) -> bool {
+/// Whether a commit moves a group in `klog.retention.groups` forward, which releases records for deletion.
+fn advances_holding_group(items: &[Item]) -> bool {
     let mut commits = items.iter().filter_map(|item| item.commit.as_ref());
     commits.any(|commit| commit.log.advances_hold(&commit.group, commit.offset))
 }

@@ -2,6 +2,9 @@
 //! 1.15, 10.
 //!
 //! A thread that changes what the cleaner reads waits for the end of the running pass, and delays the next one meanwhile.
+//!
+//! *Work* is the exclusive use of a log by a cleaner pass or by retention. A *pause* keeps work from beginning, and pauses nest. A thread
+//! *holds* a log while it has either. A `Watch` lets other threads observe, hurry or abort running work.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -160,14 +163,14 @@ impl Cleaning {
         Ok(())
     }
 
-    fn enter(&self, partition: &TopicPartition) -> ThreadId {
+    fn add_user(&self, partition: &TopicPartition) -> ThreadId {
         let user = ThreadId::current();
         let mut all = self.users.lock();
         all.entry(partition.clone()).or_default().push(user);
         user
     }
 
-    fn leave(&self, partition: &TopicPartition, user: ThreadId) {
+    fn remove_user(&self, partition: &TopicPartition, user: ThreadId) {
         let mut all = self.users.lock();
         if let Some(users) = all.get_mut(partition)
             && let Some(at) = users.iter().position(|known| *known == user)
@@ -179,6 +182,7 @@ impl Cleaning {
         }
     }
 
+    /// Wakes the threads that wait for a log's state, and the writers that wait for space.
     fn notify(&self) {
         self.changed.notify_all();
         self.context.shared().spaces().waiters().wake();
@@ -276,6 +280,7 @@ impl Cleaning {
         self.clear_uncleanable(partition);
     }
 
+    /// Aborts the log's running pass, waits for its end, and adds one pause.
     fn pause(&self, partition: &TopicPartition) -> Result<()> {
         let mut states = self.states.lock();
         // Another thread is already waiting for the end of the same pass. This call adds a pause after it.
@@ -297,9 +302,9 @@ impl Cleaning {
 
     /// Aborts the log's running pass, and pauses its cleaning until the result is dropped.
     pub(super) fn hold<'a>(&'a self, partition: &'a TopicPartition) -> Result<Paused<'a>> {
-        let user = self.enter(partition);
+        let user = self.add_user(partition);
         self.pause(partition)
-            .inspect_err(|_| self.leave(partition, user))?;
+            .inspect_err(|_| self.remove_user(partition, user))?;
         Ok(Paused(self, partition, user))
     }
 
@@ -311,7 +316,7 @@ impl Cleaning {
         }
         states
             .abort_and_pause(log)
-            .map(|_| Some(Paused(self, log, self.enter(log))))
+            .map(|_| Some(Paused(self, log, self.add_user(log))))
     }
 
     /// Aborts all passes and waits for their end, for a close.
@@ -417,7 +422,7 @@ impl<'a> Work<'a> {
             cleaning: Some(all),
             partition: log,
             watch: states.begin(log)?,
-            user: all.enter(log),
+            user: all.add_user(log),
         })
     }
 
@@ -446,6 +451,7 @@ impl<'a> Work<'a> {
         }
     }
 
+    /// Releases the log and any headroom that it has taken. A second call does nothing.
     pub(super) fn end(&mut self) -> Result<()> {
         let Some(cleaning) = self.cleaning.take() else {
             return Ok(());
@@ -456,7 +462,7 @@ impl<'a> Work<'a> {
             .lock()
             .retain(|_, (_, watch)| !is_own(watch));
         let ended = cleaning.states.lock().end(self.partition);
-        cleaning.leave(self.partition, self.user);
+        cleaning.remove_user(self.partition, self.user);
         cleaning.notify();
         ended.map(drop)
     }
@@ -474,6 +480,6 @@ pub(super) struct Paused<'a>(&'a Cleaning, &'a TopicPartition, ThreadId);
 impl Drop for Paused<'_> {
     fn drop(&mut self) {
         let _ = self.0.resume(self.1);
-        self.0.leave(self.1, self.2);
+        self.0.remove_user(self.1, self.2);
     }
 }

@@ -52,7 +52,7 @@ impl LimitWarnings {
 
     /// Checks a log on which retention has just run.
     pub(super) fn check_limits(&self, log: &Log) {
-        if self.reports(log) {
+        if self.should_warn(log) {
             for obstacle in obstacles::after_retention(log) {
                 self.report(log, obstacle);
             }
@@ -61,7 +61,7 @@ impl LimitWarnings {
 
     /// Checks a log whose retention was skipped because its cleaning is paused.
     pub(super) fn check_paused(&self, log: &Log) {
-        if self.reports(log)
+        if self.should_warn(log)
             && let Some(problem) = obstacles::size_excess(log, &log.config())
         {
             let reason =
@@ -74,14 +74,14 @@ impl LimitWarnings {
     /// checkpoint.
     pub(super) fn check_short_run(&self, log: &Log, first_dirty: impl Fn() -> Option<Offset>) {
         let (config, appended) = (log.config(), log.counts().bytes_in);
-        if appended == 0 || !config.deletion.is_managed || !self.reports(log) {
+        if appended == 0 || !config.deletion.is_managed || !self.should_warn(log) {
             return;
         }
         if config.cleanup_policy.compact && !self.has_cleaned.load(Ordering::SeqCst) {
             let segments = log.segments();
             let dirty = segments.from_floor(first_dirty().unwrap_or(Offset::ZERO));
-            let closed = dirty.iter().rev().skip(1);
-            let dirty_bytes: u64 = closed.map(|segment| segment.size_bytes()).sum();
+            let closed_dirty = dirty.iter().rev().skip(1);
+            let dirty_bytes: u64 = closed_dirty.map(|segment| segment.size_bytes()).sum();
             let other_bytes = log.size_bytes().saturating_sub(dirty_bytes);
             // The next run may still clean what this one has appended.
             let is_lagging = dirty_bytes > 2 * other_bytes + COMPACTED_SLACK_BYTES + appended;
@@ -101,7 +101,8 @@ impl LimitWarnings {
         self.reported.lock().retain(|(name, _)| name != topic);
     }
 
-    fn reports(&self, log: &Log) -> bool {
+    /// Whether this manager warns about the log's limits. A store does that itself.
+    fn should_warn(&self, log: &Log) -> bool {
         self.runs_upkeep && !log.config().rules.leaves_warnings_to_store
     }
 

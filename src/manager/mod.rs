@@ -32,6 +32,16 @@
 //!
 //! `startup` loads the directories and builds the registry, and `tasks.rs` runs a *tick*: one run of the periodic tasks that are due.
 //! `obstacles.rs` explains why a limit does not hold. `for_store` has all code that only a store's logs need.
+//!
+//! Terms that the parts share:
+//!
+//! - A *program* owns its topics and stores their configuration. A *command* is one run of a tool. A *store* is klog's layer of queues,
+//!   tables and histories on top of a manager.
+//! - A *rule*, such as `has_prompt_upkeep`, is a flag that the configuration derives. `src/config/rules.rs` describes each.
+//! - The *headroom* and the *reserve* are space that appends must leave free. An *essential* change, such as a commit, may use them. The
+//!   *rank* of a write says how much of them it may use.
+//! - *Upkeep* is the work that klog starts by itself: rolls, checkpoints, retention and compaction.
+//! - A file is *spilled* if it is kept in memory because the disk is full. Only files that can be rebuilt, such as indexes, are.
 
 mod api;
 mod atomic;

@@ -73,10 +73,12 @@ fn age_excess(log: &Log, config: &LogConfig, time: TimestampMs) -> Option<String
     })
 }
 
+/// How far a time limit may be exceeded without a warning.
 fn slack_ms(limit: i64) -> i64 {
     limit / 4 + 60_000
 }
 
+/// Why the log exceeds its `retention.bytes`, if it does.
 fn of_size(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     let problem = size_excess(log, config)?;
     let refuses = config.on_full == Some(OnFull::Refuse);
@@ -111,7 +113,8 @@ fn of_size(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     Some(Obstacle::new(Cause::LargeSegment, &problem, &reason))
 }
 
-/// Recovery needs up to two producer snapshots, however small the log is.
+/// Finds producer snapshots that are too large for `retention.bytes`. Recovery needs up to two producer snapshots, however small the log
+/// is.
 fn of_producers(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     let allowed = config.snapshot_bytes_max()?;
     if !config.rules.retains_on_roll {
@@ -128,7 +131,7 @@ fn of_producers(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     Some(Obstacle::new(Cause::Producers, &problem, &reason))
 }
 
-/// Retention by age stops at the first segment that it cannot delete.
+/// Why the oldest segment outlives `retention.ms`, if it does. Retention by age stops at the first segment that it cannot delete.
 fn of_oldest_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     let limit = config.stated_retention_ms()?;
     let time = log.segments().first()?.cached_max_timestamp()?;
@@ -149,7 +152,8 @@ fn of_oldest_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     holders.of(log, end_of_oldest_segment(log), &problem)
 }
 
-/// The first records of a segment stay until its last one has expired, and are not compacted before it has rolled.
+/// Why the active segment delays retention or compaction, if it does. The first records of a segment stay until its last one has expired,
+/// and are not compacted before it has rolled.
 fn of_active_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     let last = log.segments().last()?.cached_max_timestamp()?;
     let lag_ms = config.max_compaction_lag_ms;
@@ -194,7 +198,8 @@ fn of_active_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     Some(Obstacle::new(Cause::LongSegment, &problem, &reason))
 }
 
-/// Compaction stops at the first record that is held. That matters once the held part outweighs the rest of the log.
+/// What keeps much of a compacted log from being cleaned, if anything. Compaction stops at the first record that the high watermark, a
+/// transaction or a group holds. That matters once the held part outweighs the rest of the log.
 fn of_compaction(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     if !config.cleanup_policy.compact || !config.rules.has_prompt_upkeep {
         return None;
@@ -209,10 +214,10 @@ fn of_compaction(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     let [first_held, after_first, ..] = held else {
         return None;
     };
-    let (mut free_bytes, mut held_bytes) = (0, 0);
+    let (mut unheld_bytes, mut held_bytes) = (0, 0);
     for segment in closed {
         if segment.base_offset() < first_held.base_offset() {
-            free_bytes += segment.size_bytes();
+            unheld_bytes += segment.size_bytes();
         } else {
             held_bytes += segment.size_bytes();
         }
@@ -222,7 +227,7 @@ fn of_compaction(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     let is_late = first_held
         .cached_max_timestamp()
         .is_some_and(|time| waited(time) > lag_ms.saturating_add(slack_ms(lag_ms)));
-    if held_bytes <= 2 * free_bytes + COMPACTED_SLACK_BYTES && !is_late {
+    if held_bytes <= 2 * unheld_bytes + COMPACTED_SLACK_BYTES && !is_late {
         return None;
     }
     let holders = Holders {

@@ -116,7 +116,8 @@ impl OnRoll {
         std::mem::take(&mut self.requested.lock())
     }
 
-    /// Whether the log's own rule asks for retention now.
+    /// Whether the rule `retains_on_roll` applies to the log now: it has a limit or a segment below its start offset, and the program has
+    /// opened it.
     pub(super) fn follows_rule_of(&self, log: &Log) -> bool {
         let config = log.config();
         let has_limit = config.cleanup_policy.delete
@@ -151,6 +152,7 @@ impl OnRoll {
         }
     }
 
+    /// The upkeep after a roll, other than retention: limits the snapshots, wakes the cleaner, and removes overdue files.
     fn tidy_after_roll(&self, log: &Log) {
         self.limit_snapshots(log);
         let config = log.config();
@@ -160,7 +162,8 @@ impl OnRoll {
         self.sweep.after_roll();
     }
 
-    /// Each segment has a snapshot of all producers. With thousands of those, the snapshots would outweigh small segments.
+    /// Removes old producer snapshots once they take too much of the size limit. Each segment has a snapshot of all producers. With
+    /// thousands of those, the snapshots would outweigh small segments.
     fn limit_snapshots(&self, log: &Log) {
         if self.follows_rule_of(log)
             && let Some(allowed) = log.config().snapshot_bytes_max()
@@ -185,6 +188,7 @@ impl OnRoll {
         self.remove_expired(log, &work)
     }
 
+    /// Removes the expired segments, and then warns if the log still exceeds a limit.
     fn remove_expired(&self, log: &Log, work: &Work<'_>) -> Result<()> {
         if remove_expired(log, work)? {
             self.cleaning.segments_deleted(log.partition());
@@ -193,7 +197,7 @@ impl OnRoll {
         Ok(())
     }
 
-    /// Runs `operation` again for as long as it lacks space and some can be freed.
+    /// Runs `operation` again for as long as it lacks space and some can be freed. No record of the topic `spared` is deleted for it.
     pub(super) fn retrying_if_full<T>(
         &self,
         spared: Option<&str>,

@@ -199,6 +199,7 @@ pub(super) struct LogCounters {
 }
 
 impl LogCounters {
+    /// Resets the counters, and lists the log as being loaded under the lowest unused thread number.
     pub(super) fn begin(&self) {
         self.load.segments_left.store(0, Ordering::Relaxed);
         self.load.bytes_total.store(0, Ordering::Relaxed);
@@ -213,6 +214,7 @@ impl LogCounters {
         }
     }
 
+    /// Adds to the segments and bytes that must be recovered.
     pub(super) fn expect(&self, segments: u64, bytes: u64) {
         self.load
             .segments_left
@@ -230,6 +232,7 @@ impl LogCounters {
         left.store(one_less, Ordering::Relaxed);
     }
 
+    /// Counts the log as loaded. A second call does nothing.
     pub(super) fn end(&self) {
         let mut state = self.dir.state.lock();
         let before = state.at_work.len();

@@ -279,9 +279,10 @@ impl Update<'_> {
         let (counts, topic) = (log.counts(), &*log.partition().topic);
         let (all_topics, topics) = &mut *self.1.deleted.lock();
         *all_topics += counts;
-        let mut following = self.0.range(TopicPartition::new(topic, i32::MIN)..);
-        let next = following.next();
-        if next.is_some_and(|(other, _)| *other.topic == *topic) {
+        let mut from_topic_on = self.0.range(TopicPartition::new(topic, i32::MIN)..);
+        let next = from_topic_on.next();
+        let topic_has_logs = next.is_some_and(|(other, _)| *other.topic == *topic);
+        if topic_has_logs {
             *topics.entry(topic.to_owned()).or_default() += counts;
         } else {
             topics.remove(topic);

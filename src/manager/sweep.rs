@@ -83,7 +83,8 @@ impl Sweep {
         self.remove_overdue(ROLL_GRACE_MS);
     }
 
-    /// A failure is an event, because the caller's own work is done. The next call tries again.
+    /// Removes the segments and logs that have been due for at least `by_ms`. A failure is an event, because the caller's own work is done.
+    /// The next call tries again.
     fn remove_overdue(&self, by_ms: i64) {
         if self.context.check_writable().is_err() {
             return;

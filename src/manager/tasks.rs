@@ -48,7 +48,7 @@ impl Manager {
         if flushes.first_due().is_some_and(|due| due <= now) {
             done.tasks.push(Task::Flusher);
         }
-        let mut first = self.sync_due();
+        let mut first_failure = self.sync_due();
         let requested = self.reclaim.on_roll().take_requests();
         let requested = requested
             .iter()
@@ -59,12 +59,13 @@ impl Manager {
         }
         while let Some(task) = self.schedule.take_due(now) {
             let ran = self.run(task);
-            first = first.and(ran.inspect_err(|e| self.context.emit_task_failed(task, e)));
+            first_failure =
+                first_failure.and(ran.inspect_err(|e| self.context.emit_task_failed(task, e)));
             done.tasks.push(task);
         }
         let next_due = self.next_due().map(|due| due.min(flushes.horizon(now)));
         done.next_due = next_due.map(|due| wall_time(&**self.clock(), due));
-        first.map(|()| done)
+        first_failure.map(|()| done)
     }
 
     /// The part of a tick that syncs: the logs whose flush is due, and rolled segments. A failure is also an event.
@@ -120,6 +121,8 @@ impl Manager {
         flush.into_iter().chain(self.schedule.next_due()).min()
     }
 
+    /// Syncs the rolled segments that appends have left to the tick. After a failure the next tick tries again, unless the directory is
+    /// offline.
     fn sync_deferred_rolls(&self) -> Result<()> {
         if !self.context.syncs().take_roll_request() {
             return Ok(());
@@ -147,6 +150,7 @@ impl Manager {
                 Ok(())
             })
         });
+        // A manager that is read-only or was closed meanwhile has nothing to report.
         if let (Err(e), Ok(())) = (folded, self.context.check_writable()) {
             let error = e.context("cannot copy the offsets of consumers in other processes");
             self.context.emit_task_failed(Task::Checkpoint, &error);

@@ -37,7 +37,7 @@ pub struct WriteBatch {
 }
 
 pub(super) struct Item {
-    /// For a commit, its log becomes the offsets log.
+    /// What the log layer writes or checks. For a commit, its log becomes the offsets log.
     pub(super) part: WriteItem,
     pub(super) builder: Box<BatchBuilder>,
     pub(super) commit: Option<Position>,
@@ -54,6 +54,7 @@ pub(super) struct Position {
     pub(super) log: Arc<Log>,
     pub(super) group: String,
     pub(super) offset: Offset,
+    /// A store's state of the group, which is written in one record batch with the commit.
     pub(super) notes: Vec<Note>,
     /// The offsets log, if the writing thread should compact it.
     pub(super) due: Option<Arc<Log>>,
@@ -114,7 +115,7 @@ impl WriteBatch {
         self.push(log).key = Some(condition);
     }
 
-    /// Has `witness` check the write last. Must follow the first item.
+    /// Has `witness` observe the offsets of the write, as the last check that can reject it. Must follow the first item.
     pub(crate) fn set_witness(&mut self, witness: Arc<dyn Witness>) {
         if let Some(first) = self.items.first_mut() {
             first.part.witness = Some(witness);

@@ -45,7 +45,8 @@ impl<W: Default, O> Default for WriteQueue<W, O> {
 }
 
 impl<W: Default, O> WriteQueue<W, O> {
-    /// Waits until this thread or another has passed the write to `lead`. Fails if that has panicked.
+    /// Queues `write`, and waits until this thread or another has passed it to `lead`, which stores all waiting writes. Returns its
+    /// outcome, and puts `write` back. Fails if `lead` has panicked.
     pub(crate) fn submit(&self, write: &mut W, lead: impl Fn(Vec<Queued<W, O>>)) -> Result<O> {
         let reply = Arc::new(Reply::default());
         self.waiting.lock().push(Queued {

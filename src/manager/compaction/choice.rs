@@ -40,6 +40,8 @@ impl Ranking {
 }
 
 impl Compaction {
+    /// Cleans the next log of the ranking that is still dirty enough, or else ranks all logs again and cleans the filthiest. Returns `None`
+    /// if no log is dirty enough.
     pub(crate) fn clean_filthiest(
         &self,
         options: &CleanOptions<'_>,
@@ -93,6 +95,7 @@ impl Compaction {
         self.ranking.lock().is_exhausted(now)
     }
 
+    /// Runs a pass over a log. Returns `None` if the cleaner may not choose it, or it is not dirty enough.
     pub(super) fn clean_if_dirty(
         &self,
         log: &Arc<Log>,

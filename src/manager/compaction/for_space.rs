@@ -22,7 +22,8 @@ pub(super) fn unthrottled() -> CleanOptions<'static> {
 }
 
 impl Compaction {
-    /// Under a size limit and in a store, waits until no other rewrite uses the headroom. The offsets log has headroom of its own.
+    /// Takes the directory's headroom, the space that is kept free for one rewrite at a time. Under a size limit and in a store, waits
+    /// until no other rewrite uses the headroom. The offsets log has headroom of its own.
     pub(in crate::manager) fn take_headroom(
         log: &Log,
         work: &Work<'_>,
@@ -76,7 +77,8 @@ impl Compaction {
         self.clean(log, &options, Persist::Now)
     }
 
-    /// What a pass would do after a split of the segment at `base`. `position` is that of a batch, whose offset is returned too.
+    /// A dry run of the pass that could follow a split of the segment at `base` before the batch at `position`. Also returns that batch's
+    /// base offset. `None` if there is no such segment or batch.
     pub(in crate::manager) fn preview_split(
         &self,
         log: &Arc<Log>,

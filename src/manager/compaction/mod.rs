@@ -77,6 +77,7 @@ impl CleanOptions<'_> {
         self.pass == Some(Pass::DryRun)
     }
 
+    /// How the pass treats the active segment. A dry run does not roll, but counts as if it had.
     fn active(&self) -> Active {
         if self.roll == Roll::First && self.is_dry() {
             Active::AsIfRolled
@@ -152,7 +153,7 @@ impl Compaction {
         }
     }
 
-    /// As [`Self::clean`], for a call of the program.
+    /// As [`Self::clean`], for a call of the program: it may wait for another thread's pass. A retry does not roll again.
     pub(super) fn clean_named(
         &self,
         log: &Arc<Log>,
@@ -192,6 +193,7 @@ impl Compaction {
         }
     }
 
+    /// Runs one pass over a log, whatever its dirty ratio. Returns `None` if there is nothing to clean.
     pub(super) fn clean(
         &self,
         log: &Arc<Log>,
@@ -223,6 +225,7 @@ impl Compaction {
             .map(Some)
     }
 
+    /// Cleans each of `logs`, and writes the cleaner checkpoints at the end. A log with nothing to clean has no outcome.
     pub(super) fn clean_logs(
         &self,
         logs: &[Arc<Log>],
@@ -241,6 +244,8 @@ impl Compaction {
         self.flush_checkpoints(options).map(|()| done)
     }
 
+    /// Removes the records that `is_erased` chooses from the log and from its future log, and erases the directory's journal. A dry run
+    /// only counts them.
     pub(super) fn erase(
         &self,
         log: &Arc<Log>,
@@ -269,24 +274,29 @@ impl Compaction {
         Self::take_headroom(log, &work, None)?;
         dir.health().journal().erase(self.context.fs())?;
         let erased = eraser.erase().map_err(|e| dir.record_error(e))?;
-        let end = log.ends().0.segment_base;
-        let is_counted = log.config().rules.deletes_when_consumed;
-        if is_counted && erased.records > 0 && self.dirs.cleaner_offset(log)? < Some(end) {
+        let active_base = log.ends().0.segment_base;
+        let is_queue = log.config().rules.deletes_when_consumed;
+        if is_queue && erased.records > 0 && self.dirs.cleaner_offset(log)? < Some(active_base) {
             // The counts of a queue's records look for gaps only below this offset.
-            self.store_checkpoint(log, end, Persist::Now)?;
+            self.store_checkpoint(log, active_base, Persist::Now)?;
         }
         drop(work);
         // The future log may also hold records that the log has lost to retention or compaction.
-        let is_clean = self.registry.future(partition).is_some_and(|future| {
+        let future_has_none = self.registry.future(partition).is_some_and(|future| {
             let found = Eraser::new(&future, is_erased, batch_bytes_max).count();
             found.is_ok_and(|found| found.records == 0)
         });
         // Without a truncation, this still removes the files of its deleted segments.
-        let from = if is_clean { Offset::MAX } else { Offset::ZERO };
+        let from = if future_has_none {
+            Offset::MAX
+        } else {
+            Offset::ZERO
+        };
         self.dirs.trim_future(partition, from)?;
         Ok(erased)
     }
 
+    /// Writes the first dirty offsets that were stored with [`Persist::Buffered`].
     fn flush_checkpoints(&self, options: &CleanOptions<'_>) -> Result<()> {
         if options.is_dry() {
             return Ok(());
@@ -340,6 +350,7 @@ impl Compaction {
         Ok(())
     }
 
+    /// Durably records that tombstones up to `last_offset` are about to be removed, so that a group that has not read them notices.
     fn note_removed_tombstones(&self, log: &Log, last_offset: Offset) -> Result<()> {
         if !log.reports_removed_tombstones() {
             return Ok(());
@@ -348,6 +359,7 @@ impl Compaction {
         self.topics.note_removed_tombstones(log, last_offset, time)
     }
 
+    /// Cleans the `examined` range of a log, checkpoints the new first dirty offset, and ends the `work`.
     fn run_pass(
         &self,
         log: &Arc<Log>,
@@ -436,6 +448,8 @@ impl Compaction {
         Ok(cleaned)
     }
 
+    /// One turn of the cleaner: a pass over the filthiest log and, once per ranking, retention and the upkeep in `quiet.rs`. Returns
+    /// whether it cleaned or rolled a log, so that another turn should follow at once.
     pub(super) fn clean_turn(&self, cancel: Option<CancelCheck<'_>>) -> Result<bool> {
         let options = CleanOptions {
             cancel,
@@ -488,6 +502,7 @@ impl Compaction {
         retained.map(drop)
     }
 
+    /// Takes a log for the cleaner's retention. Returns `None` if the log must be skipped.
     fn begin_compacted_retention<'a>(&'a self, log: &'a Log) -> Result<Option<Work<'a>>> {
         let config = log.config();
         let is_compacted = config.cleanup_policy.compact && config.deletion.is_managed;

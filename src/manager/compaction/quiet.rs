@@ -149,7 +149,8 @@ impl Compaction {
         })
     }
 
-    /// Also returns whether the log has had no append since its last measurement.
+    /// Chooses the log whose measurement is the most overdue, and pauses further measurements. Also returns whether the log has had no
+    /// append since its last measurement.
     fn take_log_to_measure(&self) -> Option<(Arc<Log>, bool)> {
         let mut logs = self.registry.logs();
         logs.retain(|log| {
@@ -186,6 +187,8 @@ impl Compaction {
         Some((chosen, is_quiet))
     }
 
+    /// Measures a log with a dry run. Compacts it if that frees more than half, or starts the expiry of a quiet log's tombstones. Returns
+    /// whether it was compacted.
     fn measure_and_compact(
         &self,
         log: &Arc<Log>,
@@ -239,7 +242,8 @@ impl Compaction {
         Ok(false)
     }
 
-    /// The program may be about to replace the configuration of a log that it has not opened.
+    /// Whether the cleaner may roll or compact a log now without being asked. The program may be about to replace the configuration of a
+    /// log that it has not opened.
     fn may_auto_compact(&self, log: &Log) -> bool {
         log.config().rules.has_prompt_upkeep
             && self.may_choose(log)
@@ -247,7 +251,7 @@ impl Compaction {
             && self.cleaning.availability(log.partition()) == Availability::Free
     }
 
-    /// A later turn tries again, so a failure that needs no remedy is not reported.
+    /// Reports a failure as an event. A later turn tries again, so a failure that needs no remedy is not reported.
     fn report_if_lasting(&self, log: &Log, error: &Error) {
         let is_transient = was_stopped(error)
             || error.lacks_space()

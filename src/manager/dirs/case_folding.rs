@@ -10,6 +10,7 @@ use crate::io::{FileSystem, exists};
 
 /// Returns INVALID_TOPIC if `log_dir` ignores case and holds `topic` in another case. The caller holds the directory's lock.
 pub(crate) fn check_topic_case(fs: &dyn FileSystem, log_dir: &Path, topic: &str) -> Result<()> {
+    // The lock file exists, so its upper-case name is found exactly if the file system ignores case.
     if !exists(fs, &log_dir.join(LOCK_FILE.to_ascii_uppercase()))? {
         return Ok(());
     }

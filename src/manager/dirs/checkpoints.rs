@@ -140,6 +140,7 @@ impl Checkpoints {
         &self.0[0]
     }
 
+    /// The checkpointed offsets of a partition.
     pub(crate) fn stored(&self, partition: &TopicPartition) -> Stored {
         let [recovery_point, log_start, high_watermark] =
             self.0.each_ref().map(|file| file.get(partition).copied());
@@ -224,6 +225,7 @@ impl LogDir {
         listed.replicas.set(self, partition, is_replica)
     }
 
+    /// Reads the checkpoints and the list of replicas at startup, and reports malformed checkpoints.
     pub(crate) fn read_checkpoints(
         &mut self,
         fs: &dyn FileSystem,
@@ -323,12 +325,13 @@ impl Dirs {
             .any(|(_, limit)| matches!(limit, Limit::TruncateTo { .. } | Limit::RestartAt(_)));
         // Held until the logs have changed, so that no other thread checkpoints their old offsets.
         let mut listed = dir.checkpointing.lock();
-        let updated = if is_truncation {
+        // Deleting records changes only log start offsets, so that file can usually be updated without visiting every log.
+        let new_starts_file = if is_truncation {
             None
         } else {
             dir.updated_starts(&mut listed, limits)?
         };
-        let written = if let Some(content) = updated {
+        let written = if let Some(content) = new_starts_file {
             let fs = dir.context.fs();
             (dir.health).write_checkpoint(fs, LOG_START_FILE, content, Urgency::IfChanged)
         } else {
@@ -387,6 +390,7 @@ impl Dirs {
         self.write_starts(dir, &mut dir.checkpointing.lock(), &logs)
     }
 
+    /// Writes only the log start offset checkpoint.
     fn write_starts(&self, dir: &LogDir, listed: &mut Listed, logs: &[Arc<Log>]) -> Result<()> {
         let offsets = self.collect(dir, listed, logs)?;
         let written = self.write(dir, listed, offsets, |name, _| {
@@ -412,7 +416,8 @@ impl Dirs {
         Ok(offsets)
     }
 
-    /// Writes the files for which there is an `urgency`: `offsets`, and the entries that are kept for the logs that failed to load.
+    /// Writes `offsets`, and the entries that are kept for the logs that failed to load. `urgency` receives the name and the new entries of
+    /// each file, and returns when to write it, or `None` to skip it.
     fn write(
         &self,
         dir: &LogDir,

@@ -97,6 +97,8 @@ impl Deletions {
         Ok(self.waiting.lock().iter().map(due).min())
     }
 
+    /// Removes the waiting directories for which `is_due` holds. Returns the first failure after trying all; those directories keep
+    /// waiting.
     fn remove_if(&self, context: &Context, is_due: impl Fn(&Deletion) -> bool) -> Result<()> {
         let due: Vec<_> = self
             .waiting
@@ -139,6 +141,7 @@ impl Deletions {
     }
 
     /// Removes the files of a deleted log, and its directory unless that is still needed. Returns whether this owner is done with it.
+    /// `listed` is the result of [`Self::listed_logs`].
     fn remove(
         &self,
         fs: &dyn FileSystem,
@@ -167,6 +170,7 @@ impl Deletions {
                 }
             }
         }
+        // The emptied directory stays. If a log directory is offline it is left to the next startup, and otherwise tried again soon.
         Ok(is_any_offline)
     }
 }
@@ -221,7 +225,7 @@ pub(crate) fn remove_tree(fs: &dyn FileSystem, path: &Path) -> Result<()> {
     }
 }
 
-/// Removes the oldest segment if it ends at or below `limit`, rolling first if it is the active one.
+/// Removes the oldest segment if it ends at or below `limit`, rolling first if it is the active one. Returns `None` if it removed nothing.
 pub(in crate::manager) fn remove_oldest(log: &Log, limit: Offset) -> Result<Option<Deleted>> {
     if log.segments().len() == 1 && log.size_bytes() > 0 && limit >= log.end_offset() {
         for _ in 0..BORROWED_MAX {

@@ -49,6 +49,7 @@ impl Dirs {
         Ok(())
     }
 
+    /// Truncates a future log to `end`, or further back to the end of its last whole batch.
     fn truncate_copy(&self, dir: &LogDir, future: &Arc<Log>, mut end: Offset) -> Result<()> {
         dir.health().check()?;
         future.resume()?;
@@ -119,8 +120,9 @@ impl Dirs {
         registered.is_some_and(|registered| std::ptr::eq(&raw const *registered, future))
     }
 
-    /// Marks the future logs of a partition without a log as `-stray`, in the log directory `only` or in all. A new log beside
-    /// one would share its checkpoint entries, and it may be the last copy of the records.
+    /// Marks the future logs of a partition without a log as `-stray`, in the log directory `only` or in all. A new log beside one would
+    /// share its checkpoint entries, and it may be the last copy of the records. Does nothing while a directory is offline, because the log
+    /// may be there.
     pub(crate) fn set_orphans_aside(
         &self,
         partition: &TopicPartition,
@@ -196,6 +198,7 @@ impl Dirs {
         self.checkpoint(dir, Urgency::BeforeAppend)
     }
 
+    /// Marks the future log in `path` as deleted, and removes its files.
     pub(crate) fn remove_copy(
         &self,
         dir: &LogDir,

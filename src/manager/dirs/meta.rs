@@ -10,6 +10,8 @@ use crate::io::{FileSystem, exists, read_file, replace_file};
 use crate::manager::report::Report;
 
 impl Dirs {
+    /// Writes the `meta.properties` of `dir`, unless it has an equal one. Fails if it has another, or if the values contradict another
+    /// directory.
     pub(crate) fn create_meta(
         &self,
         dir: &Path,
@@ -101,6 +103,7 @@ pub(super) fn check_ensemble(dirs: &[LogDir], report: &mut Report) {
     }
 }
 
+/// The property in which two directories of one broker contradict each other, worded for an error message.
 fn contradiction(own: &MetaProperties, other: &MetaProperties) -> Option<&'static str> {
     fn differ<T: PartialEq>(a: Option<&T>, b: Option<&T>) -> bool {
         matches!((a, b), (Some(a), Some(b)) if a != b)

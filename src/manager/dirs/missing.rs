@@ -75,6 +75,7 @@ impl PresentLogs {
         Ok(found)
     }
 
+    /// Whether a directory accounts for the partition: a current, future, deleted or stray log.
     pub(crate) fn contains(&self, partition: &TopicPartition) -> bool {
         // A long topic is shortened in a marked name.
         let is_marked = |mark| {
@@ -120,6 +121,7 @@ pub fn lost_logs(
     Ok(lost)
 }
 
+/// Whether the directory is a broker's: it has the metadata log, or has `meta.properties` and is not a store.
 fn is_brokers(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
     let has = |name: &str| exists(fs, &dir.join(name));
     Ok(has(&format!("{CLUSTER_METADATA_TOPIC}-0"))?
@@ -191,18 +193,18 @@ pub(crate) fn accept_missing_logs(
     let present = PresentLogs::list(fs, &[dir.to_owned()], dir)?;
     points.retain(|partition, _| present.contains(partition) || !is_selected(partition));
     let stored = read_incomplete(fs, dir)?;
-    let mut left = stored.clone();
-    for name in left.take_lost().names() {
+    let mut remaining = stored.clone();
+    for name in remaining.take_lost().names() {
         if parse_topic_partition(name).is_some_and(|partition| !is_selected(&partition)) {
-            left.add_lost(name);
+            remaining.add_lost(name);
         }
     }
     let path = dir.join(incomplete::FILE);
-    if left == stored {
+    if remaining == stored {
         Ok(())
-    } else if left.is_empty() {
+    } else if remaining.is_empty() {
         fs.remove_file(&path).and_then(|()| fs.sync_dir(dir))
     } else {
-        replace_file(fs, &path, &left.write())
+        replace_file(fs, &path, &remaining.write())
     }
 }

@@ -1,4 +1,6 @@
 //! The log directories: their locks, clean-shutdown markers, checkpoint files and pending deletions. Implements manager.md 1.
+//!
+//! A read-only manager starts up on an *overlay*: a file system that keeps its changes in memory.
 
 mod case_folding;
 mod checkpoints;
@@ -243,7 +245,8 @@ impl LogDir {
         &self.writes
     }
 
-    /// Replays the journal of a crashed owner. Must precede [`Self::take_marker`], because a marker shows that another owner has run since.
+    /// Completes the atomic writes of a crashed owner from its journal. Must precede [`Self::take_marker`], because a marker shows that
+    /// another owner has run since.
     pub(super) fn complete_writes(&mut self, policy: Policy, report: &mut Report) -> Result<()> {
         let complete = || crate::log::complete_writes(self.context.fs(), &self.path, policy);
         let findings = self.context.essential(complete)?;
@@ -261,7 +264,8 @@ impl LogDir {
         crate::log::check_journal(self.context.fs(), &self.path, policy)
     }
 
-    /// Reads the real files, because a reader's overlay would show the old checkpoint after the owner has replaced it.
+    /// The logs that this directory has lost, and that none of `dirs` holds. Reads the real files, because a reader's overlay would show
+    /// the old checkpoint after the owner has replaced it.
     pub(super) fn lost_logs(&self, dirs: &[PathBuf]) -> Result<BTreeSet<TopicPartition>> {
         lost_logs(self.context.fs(), dirs, &self.path)
     }

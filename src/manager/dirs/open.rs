@@ -55,7 +55,8 @@ pub(in crate::manager) fn open_dirs(
     };
     for path in paths {
         let dir = LogDir::new(path.clone(), context);
-        // Nothing is created below an empty mount point.
+        // An empty mount point goes offline, and nothing is created below it. Only a path that is missing and would not be created is left
+        // to `validate`, which reports it as not found.
         let validated = match unmounted.iter().find(|error| error.path() == Some(&path)) {
             Some(error) if options.missing_dir == MissingDir::Create || fs.stat(&path).is_ok() => {
                 Err(error.clone())
@@ -128,7 +129,9 @@ pub(in crate::manager) fn open_dirs(
     Ok(dirs)
 }
 
-/// Gives each directory its size limit: the stated one, which it then stores, or else the stored one.
+/// Starts the space accounting of each directory that this manager owns. Its size limit is the stated one, which is then stored, or else
+/// the stored one. Warns if that exceeds the volume. Also records in `options.config` the smallest stored limit and the smallest volume of
+/// a store, because the segment sizes follow them.
 fn open_spaces(
     dirs: &[LogDir],
     options: &mut ManagerOptions,
@@ -138,10 +141,10 @@ fn open_spaces(
     if options.access != Access::Own {
         return Ok(());
     }
-    let given = options.config.broker.dir_max_bytes;
+    let stated_limit = options.config.broker.dir_max_bytes;
     for dir in dirs.iter().filter(|dir| dir.is_online()) {
-        let mut limit = given;
-        if given.is_none() && options.config.broker.uses_stored_limit {
+        let mut limit = stated_limit;
+        if stated_limit.is_none() && options.config.broker.uses_stored_limit {
             match read_stored_limit(&*options.fs, &dir.path) {
                 Ok(stored) => limit = stored,
                 Err(e) if e.is_io() => {
@@ -169,6 +172,7 @@ fn open_spaces(
                 continue;
             }
         };
+        // A store treats the size of its volume as a limit too, unless the volume is too small for one.
         if let Some(bytes) = volume.and_then(|volume| volume.as_limit_under(rules)) {
             let broker = &mut Arc::make_mut(&mut options.config).broker;
             broker.store_volume_bytes = Some(bytes.min(broker.store_volume_bytes.unwrap_or(bytes)));
@@ -194,7 +198,7 @@ fn open_spaces(
             Err(e) if e.kind() == ErrorKind::InvalidConfig => return Err(e),
             Err(e) => dir.fail(e, report),
             Ok(()) if options.config.broker.stores_limit && !is_run_by_store => {
-                store_stated_limit(dir, given, context, report);
+                store_stated_limit(dir, stated_limit, context, report);
             }
             Ok(()) => {}
         }
@@ -202,7 +206,8 @@ fn open_spaces(
     Ok(())
 }
 
-/// A full disk must not fail the open, because only an open manager can free space.
+/// Stores the size limit for later runs, or removes it for `None`. A full disk must not fail the open, because only an open manager can
+/// free space.
 fn store_stated_limit(dir: &LogDir, limit: Option<u64>, context: &Context, report: &mut Report) {
     match context.essential(|| store_limit(context.fs(), &dir.path, limit)) {
         Err(e) if e.lacks_space() => {
@@ -214,6 +219,7 @@ fn store_stated_limit(dir: &LogDir, limit: Option<u64>, context: &Context, repor
     }
 }
 
+/// Creates the recovery point and log start offset checkpoints as empty files, if they are missing.
 fn create_checkpoints(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     for path in [RECOVERY_POINT_FILE, LOG_START_FILE].map(|name| dir.join(name)) {
         match fs.open(&path, OpenMode::Create) {
@@ -232,6 +238,7 @@ pub(crate) fn read_incomplete(fs: &dyn FileSystem, dir: &Path) -> Result<Incompl
     let path = dir.join(incomplete::FILE);
     let parse = |content: &[u8]| Ok(Incomplete::parse(content));
     let read = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, parse)?;
+    // A file that is too large to read still marks the directory: unlike `default`, `parse` never returns an empty result.
     Ok(read.map_or_else(Incomplete::default, |parsed| {
         parsed.unwrap_or_else(|_| Incomplete::parse(&[]))
     }))
@@ -289,6 +296,8 @@ fn absolute(path: &Path) -> Result<PathBuf> {
     std::path::absolute(path).map_err(|e| Error::from_io("resolve", path, &e))
 }
 
+/// Checks that `path` is a readable directory without an unfinished restore, and creates it if the options allow. Returns its canonical
+/// path.
 fn validate(fs: &dyn FileSystem, path: &Path, options: &ManagerOptions) -> Result<PathBuf> {
     let mode = if options.config.broker.follows_kafka {
         modes::FOR_ALL
@@ -349,8 +358,9 @@ fn unfinished_restore(dir: &Path) -> Error {
     Error::new(ErrorKind::CorruptState, text).in_file(dir)
 }
 
-/// Locks a log directory. On a full disk the lock file borrows from the reserve. If there is still no inode for it, removes an
-/// offset index, which loading rebuilds. That is safe without the lock: a directory that is in use has a lock file.
+/// Locks a log directory. On a full disk the lock file borrows from the reserve. If there is still no inode for it, removes an offset
+/// index, which loading rebuilds. That is safe without the lock: a directory that is in use has a lock file. Returns `None` if another
+/// owner has the lock.
 fn lock_dir(
     fs: &dyn FileSystem,
     disk: &Arc<dyn FileSystem>,
@@ -364,6 +374,7 @@ fn lock_dir(
     }
 }
 
+/// Frees an inode by removing one offset index, unless `dir` has a lock file. Returns whether it removed one.
 fn remove_an_index(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
     let entries = fs.list(dir)?;
     if entries.iter().any(|entry| entry.name == LOCK_FILE) {

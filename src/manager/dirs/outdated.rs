@@ -27,6 +27,7 @@ impl Dirs {
 
     /// Stores `offset` durably if a future log may still have the records from there on. The caller does not hold the swap lock.
     pub(super) fn mark_if_missed(&self, partition: &TopicPartition, offset: Offset) -> Result<()> {
+        // `Offset::MAX` removes no record.
         if offset == Offset::MAX || !self.may_miss_future(partition) {
             return Ok(());
         }
@@ -62,7 +63,8 @@ impl Dirs {
         }
     }
 
-    /// Applies the file of a log that has just loaded. Returns what to report; a failure does not affect the log.
+    /// Truncates the future log of a log that has just loaded, if its `klog.outdated` says so. Returns the text to report, if any. A
+    /// failure does not affect the log.
     pub(crate) fn trim_as_marked(&self, log: &Log) -> Option<String> {
         let dir = self.of(log)?;
         if self.all().len() <= 1 {

@@ -16,6 +16,7 @@ use crate::manager::ManagerOptions;
 use crate::manager::context::Context;
 use crate::manager::report::Report;
 
+/// The `klog.dirs` of a directory, or `None` if it is missing or malformed.
 fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Siblings>> {
     let parse = |content: &[u8]| Ok(Siblings::parse(content));
     let found = read_parsed(fs, &dir.join(FILE), SMALL_FILE_BYTES_MAX, parse)?;
@@ -92,7 +93,8 @@ pub fn check_all_named(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Result<()> {
     Ok(())
 }
 
-/// A directory with a log or a clean-shutdown marker has been restored, and one with `meta.properties` has been formatted. Both replace a lost disk on purpose.
+/// Whether a directory is missing, or looks like an empty mount point. A directory with a log or a clean-shutdown marker has been restored,
+/// and one with `meta.properties` has been formatted. Both replace a lost disk on purpose.
 fn has_no_data(fs: &dyn FileSystem, path: &Path) -> bool {
     match fs.list(path) {
         Ok(entries) => entries.iter().all(|entry| {

@@ -2,6 +2,8 @@
 //!
 //! A search that finds no file stays valid for [`VALIDITY`], and a consumer waits as long after it has created one. So a commit that
 //! begins after the consumer has claimed the group always finds the file.
+//!
+//! A *group file* holds the commits of a consumer in another process, and takes precedence over `__consumer_offsets`.
 
 use std::time::Duration;
 
@@ -62,7 +64,7 @@ impl AbsentFiles {
         Ok(())
     }
 
-    /// Must follow a consumer's creation of a group file.
+    /// Sleeps until every earlier search has expired. Must follow a consumer's creation of a group file.
     pub(in crate::manager) fn outlast_searches(&self) {
         if self.searches.is_some() {
             thread::sleep(VALIDITY);

@@ -49,7 +49,8 @@ impl Manager {
             .store_limit(&self.context, &self.registry, dir, max_bytes)
     }
 
-    /// Replaces the grace in `klog.store`, if that still has this `limit`.
+    /// Replaces the grace in `klog.store`, if that still has this `limit`. The grace is the store's lowest size since its limit was
+    /// lowered.
     pub(crate) fn store_grace(
         &self,
         dir: &Path,
@@ -94,6 +95,7 @@ impl Manager {
         needed::by_others(&self.groups, log, group)
     }
 
+    /// What the other groups of a queue need, to find the records that `group` can free soonest.
     pub(crate) fn standings(&self, log: &Log, group: &str) -> Result<Standings> {
         needed::standings(&self.groups, log, group)
     }
@@ -111,6 +113,7 @@ impl Manager {
         self.context.disk()
     }
 
+    /// The position of `group` in a log, and its notes: the state of its jobs.
     pub(crate) fn noted(&self, log: &Log, group: &str) -> Result<Noted> {
         self.groups.noted(log, group)
     }
@@ -212,7 +215,7 @@ impl Manager {
         clean.map(|(segment, _)| segment.size_bytes()).sum()
     }
 
-    /// Deletes the segments below `end` at once. Fails with BUSY if another thread works on the log.
+    /// Deletes the segments below `end` at once. Fails with BUSY if another thread works on the log. Returns whether there were any.
     pub(crate) fn remove_segments_below(&self, log: &Log, end: Offset) -> Result<bool> {
         let _work = self.begin_upkeep(log)?;
         remove_below(log, end)
@@ -234,6 +237,7 @@ impl Manager {
         self.dirs.store_cleaner_offset(log, log.end_offset())
     }
 
+    /// Takes a log from the cleaner, and completes a swap or a truncation that has failed halfway.
     fn begin_upkeep<'a>(&'a self, log: &'a Log) -> Result<Work<'a>> {
         let work = self.cleaning.begin_or_fail(log.partition())?;
         log.resume().map(|()| work)

@@ -14,7 +14,7 @@ pub(in crate::manager) enum StoreKeeper {
     Queue(Option<(Offset, String)>),
     History,
     DeadLetters,
-    /// The offset of a job that is dead in place, in a topic with a maximum age.
+    /// The offset of a dead job that is not in a dead-letter queue yet, in a topic with a maximum age.
     DeadJob(Offset),
     Timers,
 }

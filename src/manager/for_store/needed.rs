@@ -1,4 +1,7 @@
 //! Which records of a store's queue its groups have not finished.
+//!
+//! A group *needs* a record until it has finished it. `Needed` holds an offset from which all records are needed, and the single needed
+//! offsets below it.
 
 use crate::cleaner::queue::Needed;
 use crate::error::Result;
@@ -71,6 +74,7 @@ pub(super) fn by_others(groups: &Groups, log: &Log, group: &str) -> Result<Neede
     Ok(Needed::new(from, offsets))
 }
 
+/// What each group other than `group` needs, and whether it has more records left than `group`.
 pub(super) fn standings(groups: &Groups, log: &Log, group: &str) -> Result<Standings> {
     let mut state = groups.lock();
     let all = log.start_offset()..log.end_offset();
@@ -124,6 +128,7 @@ fn add_unfinished(
     let Some((committed, identity)) = noted.position.zip(log.identity()?) else {
         return Ok(Offset::ZERO);
     };
+    // The head is the note that says how far the group has read. Without it, the group needs everything from its commit on.
     let head = read_jobs(committed, &noted.notes, |_, job| offsets.push(job.offset));
     Ok(head.map_or(committed, |head| {
         head.valid_below(committed, &identity, log.end_offset())

@@ -1,4 +1,7 @@
 //! The [notes](crate::format::group_notes) in one partition of `__consumer_offsets`. The manager stores them without reading their values.
+//!
+//! A *note* is a record in which a store keeps state of a group beside its commit, such as its unfinished jobs. A `u32`, its *number*,
+//! identifies it among the group's notes. The *head* is the note that says how far the group has read.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +19,7 @@ pub(crate) struct Noted {
     pub(crate) notes: BTreeMap<u32, Vec<u8>>,
 }
 
-/// Each note has the offset of its record.
+/// The notes of a group by number: the offset of each one's record, and its value.
 type OfGroup = BTreeMap<u32, (Offset, Vec<u8>)>;
 
 #[derive(Default)]
@@ -32,17 +35,18 @@ impl Notes {
         groups.and_then(|all| all.get(group)).into_iter().flatten()
     }
 
-    /// The notes of a group whose commit is the record at `commit`.
+    /// The notes of a group by number. `commit` is the offset of the group's commit record in `__consumer_offsets`.
     pub(in crate::manager) fn read(
         &self,
         partition: &TopicPartition,
         group: &str,
         commit: Option<Offset>,
     ) -> BTreeMap<u32, Vec<u8>> {
+        // A head describes the commit that was written in one batch with it, so it is outdated unless it directly follows this one.
+        let follows_commit = |at: Offset| commit == Some(at + -1);
         let valid = self
-            // The head is valid only directly after the commit, because it is then from the same batch.
             .of(partition, group)
-            .filter(|(number, (at, _))| **number != HEAD || commit == Some(*at + -1));
+            .filter(|(number, (at, _))| **number != HEAD || follows_commit(*at));
         valid
             .map(|(number, (_, value))| (*number, value.clone()))
             .collect()
@@ -59,6 +63,7 @@ impl Notes {
             .collect()
     }
 
+    /// Applies the note whose record is at the offset `at`. A note without a value is a tombstone.
     pub(in crate::manager) fn set(
         &mut self,
         partition: &TopicPartition,

@@ -74,8 +74,8 @@ impl Sparse {
     }
 }
 
-/// Chooses the next segment: the first cheap one that frees at least half as much as the best, so that old records are removed
-/// first. Another is chosen only if all together free `worthwhile` bytes.
+/// Chooses the next segment: the first cheap one that frees at least half as much as the best, so that old records are removed first.
+/// Another is chosen only if all together free `worthwhile` bytes. Each segment comes with a `T` that identifies its log.
 pub(in crate::manager) fn choose<T>(
     all: impl Iterator<Item = (T, Sparse)> + Clone,
     worthwhile: u64,
@@ -98,12 +98,14 @@ struct Measured {
     needed: i64,
     finished: u64,
     spent: u64,
+    /// The batch that holds the queue's first unfinished record, kept so that it is not decoded again.
     head: Option<Arc<Head>>,
 }
 
 /// What is known about a segment, by base offset.
 type Known<T> = BTreeMap<Offset, (Weak<Segment>, T)>;
 
+/// What is known about this very segment, and not about an earlier one with its base offset.
 fn recall<T: Clone>(known: &Known<T>, segment: &Arc<Segment>) -> Option<T> {
     let (then, value) = known.get(&segment.base_offset())?;
     (then.as_ptr() == Arc::as_ptr(segment)).then(|| value.clone())
@@ -126,7 +128,7 @@ pub(in crate::manager) struct Queues {
     groups: Arc<Groups>,
 }
 
-fn is_compacted(log: &Log) -> bool {
+fn is_compactable_queue(log: &Log) -> bool {
     let config = log.config();
     config.rules.deletes_when_consumed
         && config.deletion.is_managed
@@ -155,29 +157,32 @@ impl Queues {
 
     /// The segments of a log that compaction would shrink. A corrupt one is left alone.
     pub(in crate::manager) fn survey(&self, log: &Log) -> Result<Vec<Sparse>> {
-        if !is_compacted(log) {
+        if !is_compactable_queue(log) {
             return Ok(Vec::new());
         }
         let needed = needed::by_all(&self.groups, log)?;
+        // No offset before this range is needed, and all after it are.
         let sparse = needed.sparse();
         let mut cleaner = QueueCleaner::new(log, &needed);
-        let before = self.with_memory(log, |memory| std::mem::take(&mut memory.measured));
+        let last_survey = self.with_memory(log, |memory| std::mem::take(&mut memory.measured));
         let mut known = Known::new();
         let mut found = Vec::new();
         for (segment, next) in with_limits(log.segments().as_slice(), Offset::MAX) {
             let base = segment.base_offset();
             let offsets = base.max(sparse.start)..next.min(sparse.end);
-            let count = needed.count(&offsets);
-            let has_gaps = count < offsets.end - offsets.start;
+            let needed_count = needed.count(&offsets);
+            let has_gaps = needed_count < offsets.end - offsets.start;
             let has_spent = base < sparse.start && sparse.start < next;
             if !has_gaps && !has_spent {
                 continue;
             }
             let bytes = segment.size_bytes();
-            let earlier = recall(&before, segment);
+            let earlier = recall(&last_survey, segment);
             let mut head = earlier.as_ref().and_then(|then| then.head.clone());
             head.take_if(|head| !head.offsets.contains(&offsets.start));
-            let earlier = earlier.filter(|then| then.offsets == offsets && then.needed == count);
+            let earlier =
+                earlier.filter(|then| then.offsets == offsets && then.needed == needed_count);
+            // Returns the segment's `spent` and `finished` bytes.
             let mut measure = || -> Result<_> {
                 if let Some(then) = &earlier {
                     return Ok((then.spent, then.finished));
@@ -200,7 +205,7 @@ impl Queues {
             };
             let measured = Measured {
                 offsets,
-                needed: count,
+                needed: needed_count,
                 finished,
                 spent,
                 head,
@@ -220,7 +225,7 @@ impl Queues {
 
     /// The size of a log without the records that every group of a queue has finished.
     pub(in crate::manager) fn unfinished_bytes(&self, log: &Log) -> Result<u64> {
-        if !is_compacted(log) {
+        if !is_compactable_queue(log) {
             return Ok(log.size_bytes());
         }
         let first = log
@@ -250,6 +255,7 @@ impl Queues {
             return Err(self.cleaning.not_free(log.partition()));
         }
         let rewritten = self.rewrite(log, chosen);
+        // A corrupt segment counts as having nothing to free, so that it is not chosen again.
         if rewritten.as_ref().is_err_and(Error::is_corrupt_data) {
             self.with_memory(log, |memory| {
                 memory.measured.entry(chosen.base).and_modify(|(_, known)| {
@@ -262,6 +268,7 @@ impl Queues {
         rewritten.map_err(|e| log.dir_health().record_error(e))
     }
 
+    /// Steps 3 to 5 above. Returns whether the log has shrunk, and false if the segment is gone.
     fn rewrite(&self, log: &Log, chosen: Sparse) -> Result<bool> {
         if chosen.base == log.ends().0.segment_base {
             log.roll_for_upkeep()?;
@@ -331,9 +338,10 @@ impl Queues {
         outcome
     }
 
+    /// Whether the background task should check a queue now.
     fn is_due(&self, log: &Log) -> bool {
         let count = log.segments().len();
-        if count <= CHECK_SEGMENTS || !is_compacted(log) {
+        if count <= CHECK_SEGMENTS || !is_compactable_queue(log) {
             return false;
         }
         let now = self.context.clock().monotonic();
@@ -343,6 +351,7 @@ impl Queues {
         })
     }
 
+    /// Compacts the closed segments that are at least half finished, if together they free twice the segment size.
     fn compact_cheap(&self, log: &Log) -> Result<()> {
         let mut cheap = self.survey(log)?;
         cheap.retain(|sparse| sparse.is_cheap() && !sparse.is_active);
@@ -414,7 +423,8 @@ fn count_merged(before: &[Arc<Segment>], chosen: Sparse, end: Offset) -> usize {
     merged.count()
 }
 
-/// Counts by the headers, so a batch that reaches beyond the `offsets` may count for a few records too many.
+/// The records of a segment at `offsets`. Counts by the headers, so a batch that reaches beyond the `offsets` may count for a few records
+/// too many.
 fn count_in(segment: &Arc<Segment>, offsets: &Range<Offset>) -> Result<u64> {
     let bytes = segment.size_bytes();
     let start = segment.position_of(offsets.start, bytes)?.unwrap_or(bytes);

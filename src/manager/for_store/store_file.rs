@@ -1,4 +1,6 @@
 //! Reads and changes the `klog.store` of a store's directory.
+//!
+//! The file's *grace* is the store's lowest size since its limit was lowered.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -54,6 +56,7 @@ impl StoreFiles {
         file.identity = Some(file.identity.map_or_else(Identity::random, Ok)?);
         let is_lowered = max_bytes.unwrap_or(u64::MAX) < file.max_bytes.unwrap_or(u64::MAX);
         if is_lowered && !registry.logs().is_empty() {
+            // `u64::MAX` stands until an owner has counted the files.
             file.grace_bytes.get_or_insert(u64::MAX);
         }
         file.max_bytes = max_bytes;
@@ -97,14 +100,14 @@ impl StoreFiles {
         dir: &DirHealth,
         logs: &[&Arc<Log>],
     ) -> Result<()> {
-        let firsts = logs.iter().filter(|log| log.partition().partition == 0);
-        if !dir.rules().lists_deleted_topics || firsts.clone().next().is_none() {
+        let first_partitions = logs.iter().filter(|log| log.partition().partition == 0);
+        if !dir.rules().lists_deleted_topics || first_partitions.clone().next().is_none() {
             return Ok(());
         }
         let _changing = self.changing.lock();
         let note = || {
             let mut file = read_store_file(context.fs(), dir.path())?;
-            for log in firsts {
+            for log in first_partitions {
                 let log_id = log.identity()?.and_then(|identity| identity.log_id);
                 if let Some(id) = log_id.or(log.topic_id()) {
                     file.deleted.add(id, log.now());

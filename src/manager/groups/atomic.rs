@@ -1,4 +1,5 @@
-//! The commits of atomic writes. They are ordinary records, which the positions learn by replay.
+//! The commits of atomic writes. They are appended to the offsets log like any other item of the write. The table of
+//! positions is not updated here: it replays those records at its next use.
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ use crate::manager::for_store::notes;
 use crate::manager::write_batch::{Position, QueuedItems};
 
 impl Groups {
-    /// Checks a commit, and returns the log that will store it.
+    /// Prepares a commit, and returns the offsets log that will store it. Checks the group and the offset, creates that log if necessary,
+    /// and moves the group's position out of its group file, which would hide the commit. Fails in a cluster with several brokers.
     pub(in crate::manager) fn offsets_log_for(
         &self,
         commit: &Position,
@@ -21,6 +23,7 @@ impl Groups {
     ) -> Result<Arc<Log>> {
         self.check_consumer(&commit.log, &commit.group)?;
         check_range(&commit.log, &commit.group, Some(commit.offset))?;
+        // The commit must not hide from the group that it has missed tombstones.
         self.recall_tombstones(&commit.log, &commit.group);
         self.context.essential(|| {
             self.take_over(&commit.log, &commit.group, &create)?;
@@ -28,19 +31,22 @@ impl Groups {
         })?;
         let mut state = self.store.lock();
         state.check_not_shared()?;
-        Ok(state.shard_of(&commit.group)?.0)
+        let (offsets, _shard) = state.shard_of(&commit.group)?;
+        Ok(offsets)
     }
 
-    /// Encodes the commits of `writes` and calls `store`, while no consumed log can be truncated.
+    /// Encodes the commits of `writes` and calls `append_all`, while no consumed log can be truncated. Afterwards a commit's `due` holds
+    /// its offsets log if the writing thread should compact that.
     pub(in crate::manager) fn committing(
         &self,
         writes: &mut [QueuedItems],
-        store: impl FnOnce(&mut [QueuedItems]) -> Outcome<()>,
+        append_all: impl FnOnce(&mut [QueuedItems]) -> Outcome<()>,
     ) -> Outcome<()> {
         let mut items = writes.iter().flat_map(|queued| &queued.write);
         if items.all(|item| item.commit.is_none()) {
-            return store(writes);
+            return append_all(writes);
         }
+        // A truncation holds this lock too (`Groups::rewinding`), so an offset that `encode` has checked stays within its log.
         let mut state = self.store.lock();
         for (index, queued) in writes.iter_mut().enumerate() {
             for (at, item) in queued.write.iter_mut().enumerate() {
@@ -51,7 +57,7 @@ impl Groups {
                 }
             }
         }
-        store(writes)?;
+        append_all(writes)?;
         for item in writes.iter_mut().flat_map(|queued| &mut queued.write) {
             let (Some(commit), Some(done)) = (&mut item.commit, item.part.result) else {
                 continue;
@@ -67,6 +73,7 @@ impl Groups {
     }
 }
 
+/// Fills `builder` with the commit record and the notes of `position`.
 fn encode(position: &Position, builder: &mut BatchBuilder) -> Result<()> {
     let (log, group) = (&position.log, &*position.group);
     check_range(log, group, Some(position.offset))?;
@@ -84,6 +91,7 @@ fn encode(position: &Position, builder: &mut BatchBuilder) -> Result<()> {
     offset_commit::write_key(&mut key, group, log.partition());
     offset_commit::write_value(&mut value, &commit);
     builder.clear();
+    // The header `LOCAL` marks the record as klog's own, and not a Kafka client's.
     builder.push(commit.time, Some(&key), Some(&value), [LOCAL].into_iter())?;
     let owner = (group, log.partition());
     notes::encode(builder, owner, &position.notes, commit.time, &mut key)

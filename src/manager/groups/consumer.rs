@@ -40,7 +40,7 @@ pub(super) struct Consumer {
     claims: Mutex<Claims>,
 }
 
-/// Locked before the store.
+/// A consumer's hold on one group in one partition. Its mutex is locked before `Groups::store`.
 #[derive(Default)]
 struct Claim {
     file: Option<LockedFile>,
@@ -134,9 +134,13 @@ impl Groups {
     ) -> Result<()> {
         let claim = consumer.claim(log, group);
         let claim = &mut *claim.lock();
-        let is_repeated = std::mem::replace(&mut claim.has_committed, true);
-        let (now, end) = (log.truncation_count(), log.end_offset());
-        let truncations = claim.cursor.as_ref().map_or(now, SharedTruncations::get);
+        let has_committed_before = std::mem::replace(&mut claim.has_committed, true);
+        let (truncations_now, end) = (log.truncation_count(), log.end_offset());
+        let truncations = claim
+            .cursor
+            .as_ref()
+            .map_or(truncations_now, SharedTruncations::get);
+        // `stored` is `offset`, unless a truncation since the cursor was resumed has removed records below it.
         let Some((stored, identity)) =
             log.identify_seen(offset.unwrap_or(Offset::NONE), truncations)
         else {
@@ -158,13 +162,14 @@ impl Groups {
                 .commit_time(group, stored)
                 .max(earliest.unwrap_or(TimestampMs::NONE));
             file.commit(stored, identity.clone(), time, durability)?;
+            // If no directory entry has changed since the last commit, no move can have missed this one.
             let versions = log.watch_files(AsOf::Now);
             if file.is_unchanged(versions) {
                 return Ok(());
             }
             self.await_move(consumer, log, file)?;
             if let Some(versions) = versions
-                && is_repeated
+                && has_committed_before
                 && *file.dir() == *log.dir()
             {
                 file.keep_open(versions);
@@ -202,6 +207,7 @@ impl Groups {
         Err(keeps_changing(log))
     }
 
+    /// Creates and locks the group's file, and then refreshes the log and the offsets logs. BUSY if another consumer has the file.
     fn lock_file(&self, consumer: &Consumer, log: &Log, group: &str) -> Result<LockedFile> {
         self.store.lock().check_not_shared()?;
         let (fs, dir) = (&consumer.fs, log.dir());
@@ -266,6 +272,7 @@ impl Groups {
         })
     }
 
+    /// Waits until `is_moving` returns false. BUSY after [`MOVE_WAIT_MS`].
     fn wait_while(
         &self,
         log: &Log,

@@ -2,6 +2,8 @@
 //!
 //! A commit in a file takes precedence over the group's entry in `__consumer_offsets`, which is only its copy (`fold`). The exception
 //! is a later commit of a Kafka client or of klog 0.2.0, which know nothing of the file.
+//!
+//! A `Slot` is one commit in such a file.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

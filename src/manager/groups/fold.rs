@@ -48,7 +48,7 @@ impl Groups {
         })
     }
 
-    /// Returns whether the position was new.
+    /// Copies the position in a group's file into `__consumer_offsets`. Returns whether it had to be written.
     fn copy_position(&self, state: &mut State, log: &Log, group: &str) -> Result<bool> {
         match state.file_position(log, group)? {
             Some((position, _)) if !state.has_logged(log, group, position)? => {
@@ -92,7 +92,7 @@ impl Groups {
         create: &impl CreateOffsets,
     ) -> Result<()> {
         let fs = self.context.disk();
-        let find = || loop {
+        let find_file = || loop {
             // An offline log may have a file too.
             log.dir_health().check()?;
             let dir = log.dir();
@@ -102,7 +102,7 @@ impl Groups {
                 _ => {}
             }
         };
-        if find()?.is_none() {
+        if find_file()?.is_none() {
             return Ok(());
         }
         self.ensure_offsets_log(log, create)?;
@@ -110,7 +110,9 @@ impl Groups {
         let mut state = self.store.lock();
         self.check_consumer(log, group)?;
         state.check_not_shared()?;
-        let Some(path) = find()? else { return Ok(()) };
+        let Some(path) = find_file()? else {
+            return Ok(());
+        };
         self.dirs.check_not_superseded(log)?;
         let file = LockedFile::lock(fs, &path)?.ok_or_else(|| in_use(log, group, &path))?;
         self.copy_position(&mut state, log, group)?;

@@ -1,4 +1,7 @@
 //! A group file whose lock this process holds. Only the holder writes the file.
+//!
+//! The file has two *slots*, each for one commit, and the one with the later sequence number is used. `Versions` are counters of the watch
+//! on the partition directory, which change when its entries do.
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
@@ -24,7 +27,7 @@ pub(super) struct LockedFile {
 
 /// The most group files that the process keeps open for writing, in addition to their locks.
 const RECENT_MAX: usize = 16;
-static RECENT: AtomicUsize = AtomicUsize::new(0);
+static RECENT_COUNT: AtomicUsize = AtomicUsize::new(0);
 
 /// An open file, which saves a commit the system calls that resolve a path.
 struct Recent {
@@ -37,7 +40,7 @@ struct Recent {
 
 impl Drop for Recent {
     fn drop(&mut self) {
-        RECENT.fetch_sub(1, Ordering::SeqCst);
+        RECENT_COUNT.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -87,6 +90,7 @@ impl LockedFile {
         self.fs.sync_dir(self.dir())
     }
 
+    /// Writes a commit with the next sequence number.
     pub(super) fn commit(
         &self,
         offset: Offset,
@@ -100,14 +104,14 @@ impl LockedFile {
             .map_or_else(|| self.open(), |recent| Ok(Arc::clone(&recent.file)))?;
         let mut bytes = [0; FILE_BYTES];
         file.read_at(&mut bytes, 0)?;
-        let last = match recent.as_ref().and_then(|recent| recent.written.as_ref()) {
+        let last_sequence = match recent.as_ref().and_then(|recent| recent.written.as_ref()) {
             Some((written, sequence)) if *written == bytes => Some(*sequence),
             _ => group_file::parse(&bytes)
                 .map_err(|e| e.context(self.path.display()).in_file(&self.path))?
                 .latest
                 .map(|slot| slot.sequence),
         };
-        let sequence = last.map_or(0, |last| last.wrapping_add(1));
+        let sequence = last_sequence.map_or(0, |last| last.wrapping_add(1));
         let slot = Slot {
             sequence,
             offset,
@@ -140,11 +144,11 @@ impl LockedFile {
 
     /// Keeps the file open for the next commits, if it has its name and no move can start without changing these `versions`.
     pub(super) fn keep_open(&self, versions: Versions) {
-        if RECENT.load(Ordering::SeqCst) < RECENT_MAX
+        if RECENT_COUNT.load(Ordering::SeqCst) < RECENT_MAX
             && matches!(exists(&*self.fs, &self.dir().join(MOVE_LOCK)), Ok(false))
             && let Ok(file) = self.open()
         {
-            RECENT.fetch_add(1, Ordering::SeqCst);
+            RECENT_COUNT.fetch_add(1, Ordering::SeqCst);
             self.recent.replace(Some(Box::new(Recent {
                 file,
                 written: None,

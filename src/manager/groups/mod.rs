@@ -10,6 +10,10 @@
 //! A consumer in another process commits to a *group file* in the partition directory instead (`consumer`). Every manager reads
 //! these files (`files`), and the owner copies them into `__consumer_offsets` (`fold`). The owner commits to them too while
 //! `__consumer_offsets` is offline (`outage`).
+//!
+//! An *offsets log* is a partition of `__consumer_offsets`, and its *shard* is the table of positions that replaying it yields. The `store`
+//! field holds all shards under one lock, which a truncation takes too. It is unrelated to a klog store, whose *notes* about a group's jobs
+//! are written beside the commits.
 
 mod atomic;
 mod consumer;
@@ -145,6 +149,7 @@ impl Groups {
         self.consumer.get().is_some() || self.context.check_owned().is_ok()
     }
 
+    /// All positions, or those of one group, from the group files and the offsets logs.
     pub(super) fn list(&self, group: Option<&str>) -> Result<Vec<GroupOffset>> {
         self.check_can_list()?;
         let logs = self.registry.logs();
@@ -160,6 +165,7 @@ impl Groups {
         self.context.check_open().and(found)
     }
 
+    /// The groups that have a commit or a group file in a log. A name may appear twice.
     pub(super) fn names_in(&self, log: &Log) -> Result<Vec<String>> {
         // A position is stored in the offsets log before its file is removed, so the files are listed first.
         let mut names = files::groups_of(&**self.context.disk(), log)?;
@@ -172,6 +178,7 @@ impl Groups {
         Ok(names)
     }
 
+    /// Opens a cursor at the group's position. A consumer first locks the group's file.
     pub(super) fn resume(
         &self,
         log: &Arc<Log>,
@@ -212,11 +219,14 @@ impl Groups {
             .retention_groups
             .iter()
             .any(|held| held == group);
+        // The cursor reports the offsets from here to `start` as skipped. A group in `klog.retention.groups` is meant to read all records.
         let expected = position.or(holds_records.then_some(Offset::ZERO));
         let cursor = log.cursor(start, options);
         Ok(cursor.resumed_from(expected.unwrap_or(start)))
     }
 
+    /// Fails unless `group` can have a position in `log`: the name is valid, and the log is open, is this manager's, and is not an offsets
+    /// log.
     fn check_consumer(&self, log: &Log, group: &str) -> Result<()> {
         self.context.check_open()?;
         log.check_open()?;
@@ -282,6 +292,7 @@ impl Groups {
         self.store.lock()
     }
 
+    /// Makes the group's latest commit durable.
     pub(super) fn sync_position(&self, log: &Log, group: &str) -> Result<()> {
         self.store.durable_position(log, group).map(drop)
     }
@@ -325,6 +336,7 @@ impl Groups {
         Ok((offsets, Self::take_due(&mut state, group).is_some()))
     }
 
+    /// Creates `__consumer_offsets-0` if there is no offsets log. Fails instead if the `consumed` log is a broker's.
     fn ensure_offsets_log(&self, consumed: &Log, create: &impl CreateOffsets) -> Result<()> {
         if self.has_offsets_log() {
             return Ok(());

@@ -103,6 +103,7 @@ impl Groups {
         committed.or_else(|e| log.check_open().and_then(|()| Err(health.record_error(e))))
     }
 
+    /// Commits to the group's file, which is created if necessary and locked only for this call.
     fn write_file(
         &self,
         state: &mut State,

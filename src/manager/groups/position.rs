@@ -1,4 +1,7 @@
 //! The position that a stored commit stands for in the log as it is now.
+//!
+//! A commit *names its records* with an identity: the id of the log, and the history of its writers. Comparing that with the log's present
+//! identity shows below which offset the records are still the ones that the group has read.
 
 use std::sync::Arc;
 
@@ -53,8 +56,8 @@ impl<'l> ConsumedLog<'l> {
         Ok(now.is_some_and(|now| slot.identity.has_lost_writer(now, slot.offset)))
     }
 
-    /// The position of a group, including a correction that the next append will store. Reports a correction once.
-    /// Unless `is_only_copy`, the position may be valid beyond the log end.
+    /// The position of a group, including a correction that the next append will store, or `None` if the commit is negative or for another
+    /// topic id. Reports a correction once. Unless `is_only_copy`, other replicas exist, and the position may be valid beyond the log end.
     pub(super) fn position(
         &mut self,
         group: &str,
@@ -67,10 +70,10 @@ impl<'l> ConsumedLog<'l> {
             return Ok(None);
         }
         let mut valid = Some(committed);
-        if let Metadata::Identity(then) = &entry.commit.metadata
+        if let Metadata::Identity(at_commit) = &entry.commit.metadata
             && let Some(now) = self.identity()?
         {
-            valid = then.valid_below(now, committed);
+            valid = at_commit.valid_below(now, committed);
         }
         let fitting = valid.unwrap_or(log.start_offset().min(committed));
         let position = if is_only_copy {

@@ -125,7 +125,8 @@ impl Shard {
         }
     }
 
-    /// Returns the log if this manager has written to it and it should be compacted now. If so, resets its obsolete bytes.
+    /// Returns the log if this manager has written to it and it should be compacted now. If so, resets its obsolete bytes. `least` is the
+    /// minimum of obsolete bytes.
     pub(super) fn take_due(&mut self, least: u64, log: &Arc<Log>) -> Option<Arc<Log>> {
         if !self.is_written {
             return None;
@@ -143,7 +144,8 @@ impl Shard {
         is_due.then(|| Arc::clone(log))
     }
 
-    /// Durably corrects a partition's positions and lowers them to a limit, or deletes them for `None`.
+    /// Durably corrects a partition's positions and lowers them to a limit, or deletes them for `None`. `log` is the offsets log, and
+    /// `limit` holds the consumed log and the highest position that may remain.
     pub(super) fn rewind(
         &mut self,
         log: &Arc<Log>,
@@ -248,6 +250,7 @@ impl Shard {
         Ok(())
     }
 
+    /// Applies one record: a transaction marker, a note, a commit or its tombstone.
     fn replay(&mut self, record: &Record<'_>, producer: ProducerId) -> Result<()> {
         if record.is_control {
             let commits = self.pending.remove(&producer).unwrap_or_default();
@@ -301,6 +304,7 @@ impl Shard {
         }
     }
 
+    /// Returns the metadata for `identity`, which equal identities share to save memory.
     fn share(&mut self, identity: CommitIdentity) -> Metadata {
         if let Some(known) = self.identities.get(&identity) {
             return Metadata::Identity(Arc::clone(known));
@@ -350,6 +354,7 @@ impl Shard {
         before.is_some()
     }
 
+    /// Accounts for a commit of `bytes` that klog wrote. If it replaced another, about as many bytes are obsolete.
     fn count_local(&mut self, bytes: usize, has_replaced: bool) {
         self.is_local = true;
         if has_replaced {
@@ -357,7 +362,8 @@ impl Shard {
         }
     }
 
-    /// Appends a commit, or a tombstone for `None`, without syncing it. Deletes the group's notes, but a commit keeps its marks and members.
+    /// Appends a commit, or a tombstone for `None`, without syncing it. Deletes the group's notes, but a commit keeps
+    /// `MARKS` and `MEMBERSHIP`, which outlast a reset of a store's group.
     pub(super) fn write(
         &mut self,
         log: &Log,
@@ -373,6 +379,7 @@ impl Shard {
         self.append(log, partition, group, change, &notes)
     }
 
+    /// The change that commits `offset`, with the identity of the consumed records.
     pub(super) fn change_to(
         &mut self,
         consumed: &mut ConsumedLog<'_>,
@@ -399,14 +406,14 @@ impl Shard {
         change: Change,
         notes: &[Note],
     ) -> Result<()> {
-        let (commits, time, commit) = match change {
+        let (has_commit_record, time, commit) = match change {
             Change::Set(commit) => (true, commit.time, Some(commit)),
             Change::Delete => (true, log.now(), None),
             Change::Keep => (false, log.now(), None),
         };
         self.builder.clear();
         self.scratch.clear();
-        if commits {
+        if has_commit_record {
             offset_commit::write_key(&mut self.scratch, group, partition);
             let key_bytes = self.scratch.len();
             if let Some(commit) = &commit {
@@ -432,7 +439,7 @@ impl Shard {
         };
         // Otherwise the program has appended to the log itself, and the next replay finds both.
         if done.first_offset.0 == self.next {
-            if commits {
+            if has_commit_record {
                 let has_replaced = self.set(partition, group, commit, done.first_offset);
                 self.count_local(commit_bytes, has_replaced);
                 self.next += 1;
@@ -445,7 +452,7 @@ impl Shard {
         self.note_written(log, done.last_offset)
     }
 
-    /// Nearly every note replaces another, so all count as obsolete.
+    /// Applies a note. Nearly every note replaces another, so all count as obsolete.
     fn set_note(&mut self, partition: &TopicPartition, group: &str, note: Note, at: Offset) {
         let key_bytes = 12 + group.len() + partition.topic.len();
         self.obsolete_bytes +=
@@ -453,7 +460,8 @@ impl Shard {
         self.notes.set(partition, group, note, at);
     }
 
-    /// Must follow the append of a commit at the offset `at`.
+    /// Records that this manager has written to the log, and raises the high watermark above the commit. Must follow the append of a commit
+    /// at the offset `at`.
     pub(super) fn note_written(&mut self, log: &Log, at: Offset) -> Result<()> {
         self.is_written = true;
         if log.high_watermark() <= at {

@@ -86,6 +86,7 @@ impl Store {
             .insert(log.partition().partition, Arc::downgrade(log));
     }
 
+    /// Locks the state, and first adds the offsets logs that have arrived.
     pub(super) fn lock(&self) -> impl DerefMut<Target = State> {
         let mut state = self.state.lock();
         while let Some((number, log)) = self.arrived.lock().pop_first() {
@@ -107,7 +108,8 @@ impl Consumers for Store {
         self.lock().position(log, group)
     }
 
-    /// A group whose state cannot be read has no known dead job, and must not stop retention.
+    /// The lowest offset of a job that a group of the log has set aside as dead. A group whose state cannot be read has no known dead job,
+    /// and must not stop retention.
     fn first_dead_job(&self, log: &Log) -> Option<Offset> {
         // The `max_age` of a dead-letter queue is meant for dead jobs.
         if has_dead_letters(log) {
@@ -129,6 +131,7 @@ impl Consumers for Store {
         groups.iter().filter_map(first_of).min()
     }
 
+    /// The group's position, after syncing the commit that it comes from. A read-only manager syncs nothing.
     fn durable_position(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
         let mut state = self.lock();
         if let Some((position, _)) = state.file_position(log, group)? {
@@ -261,6 +264,7 @@ impl State {
         Ok((log, shard))
     }
 
+    /// The group's position: from its group file if that decides, or else from `__consumer_offsets`.
     pub(super) fn position(&mut self, log: &Log, group: &str) -> Result<Option<Offset>> {
         match self.file_position(log, group)? {
             Some((position, _)) => Ok(position),
@@ -268,6 +272,7 @@ impl State {
         }
     }
 
+    /// The group's position and its notes. The head note is left out unless the position is exactly that of the commit in the offsets log.
     pub(in crate::manager) fn noted(&mut self, log: &Log, group: &str) -> Result<Noted> {
         let position = self.position(log, group)?;
         if self.is_empty() {
@@ -299,7 +304,8 @@ impl State {
         })
     }
 
-    /// The position in a group's file and its commit, or `None` if `__consumer_offsets` decides.
+    /// The position in a group's file and its commit, or `None` if `__consumer_offsets` decides. The position is `None` if the commit has
+    /// deleted it.
     pub(super) fn file_position(
         &mut self,
         log: &Log,

@@ -25,8 +25,9 @@ impl Groups {
         Ok(None)
     }
 
-    /// Must precede a commit. Otherwise the first commit of a group that has not resumed would hide a removal from its next resume. A
-    /// failure must not fail the commit, so the group is then treated as not knowing of the removal.
+    /// Finds out whether the group knows of the latest removal of tombstones, and remembers that in the log. Must precede a commit.
+    /// Otherwise the first commit of a group that has not resumed would hide a removal from its next resume. A failure must not fail the
+    /// commit, so the group is then treated as not knowing of the removal.
     pub(in crate::manager) fn recall_tombstones(&self, log: &Log, group: &str) {
         if log.has_unchecked_tombstones(group) {
             let known = self.known_removal(log, group).unwrap_or(None);

@@ -30,6 +30,7 @@ pub struct Adopted {
 }
 
 impl Lifecycle {
+    /// Replaces this manager's empty log of `partition` with a copy of the one in `from`.
     pub(crate) fn adopt(&self, from: &Self, partition: &TopicPartition) -> Result<Adopted> {
         let _no_swap = self.registry.block_swaps();
         self.context.check_writable()?;
@@ -148,6 +149,7 @@ impl Lifecycle {
         Ok(log)
     }
 
+    /// Loads the copy as after a clean shutdown, with all its records committed.
     fn load_adopted(&self, place: LogPlace, log_start: Offset) -> Result<Log> {
         let stored = Stored {
             recovery_point: Offset::ZERO,

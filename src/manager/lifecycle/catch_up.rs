@@ -41,7 +41,11 @@ enum Step {
 #[derive(Clone, Copy)]
 enum Truncation {
     To(Offset),
-    Fully { first: Offset, start: Offset },
+    /// Remove all records. The log continues at `first`, with the log start offset `start`.
+    Fully {
+        first: Offset,
+        start: Offset,
+    },
 }
 
 impl<'m> Move<'m> {

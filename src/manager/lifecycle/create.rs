@@ -36,6 +36,7 @@ pub struct CreateOptions {
 }
 
 impl Lifecycle {
+    /// Returns the log of a partition, and creates it if there is none. Frees space for that if necessary.
     pub(crate) fn get_or_create(
         &self,
         partition: &TopicPartition,
@@ -66,6 +67,7 @@ impl Lifecycle {
         self.on_roll.retrying_if_full(spared, create)
     }
 
+    /// One attempt to create and register a log. Returns the existing one if another thread was first.
     fn create_log(
         &self,
         partition: &TopicPartition,
@@ -164,6 +166,7 @@ impl Lifecycle {
         }
     }
 
+    /// Creates a log and its `klog.properties` in `dir`.
     fn create_in(
         &self,
         dir: &LogDir,
@@ -177,6 +180,7 @@ impl Lifecycle {
             if options.is_watermark_manual || source == HighWatermarks::FromCheckpoint {
                 load.high_watermark = HighWatermark::SetByCaller(None);
             }
+            // `create_at` has found files in the directory, so they are loaded as an existing log.
             if load.new_name.is_none() {
                 load.config = self.topics.read_config(partition, &path)?;
                 return Ok(self.context.open_log(place, &load)?.0);
@@ -224,7 +228,7 @@ impl Lifecycle {
         others.try_for_each(|other| other.health().sync_removed_names(fs))?;
         MoveIntent::clear_left(fs, dir, partition).map_err(|e| dir.record_error(e))?;
         let existed = has_entry(fs, path);
-        let is_current = path == dir.partition_path(partition);
+        let is_current_log = path == dir.partition_path(partition);
         let mut was_created = false;
         let create = |_| {
             check_topic_case(fs, dir.path(), &partition.topic)?;
@@ -250,7 +254,7 @@ impl Lifecycle {
         };
         let error = match existed.clone().and_then(create) {
             Ok(log) => {
-                if is_current {
+                if is_current_log {
                     dir.unserved().remove(partition);
                 }
                 return Ok(log);
@@ -261,7 +265,7 @@ impl Lifecycle {
             Ok(true) => true,
             _ => was_created && !self.remove_new_dir(dir, path, partition),
         };
-        if may_remain && is_current {
+        if may_remain && is_current_log {
             dir.unserved().add(partition);
         }
         Err(error.context(format_args!("create {partition}")))

@@ -75,6 +75,7 @@ impl Lifecycle {
         })
     }
 
+    /// Stops serving a log, and marks its directory `-delete`. If that rename is impossible, removes the files at once.
     fn unregister_and_rename(&self, log: &Arc<Log>, dir: &LogDir) -> Result<()> {
         let partition = log.partition();
         let _paused = self.cleaning.hold(partition)?;

@@ -1,4 +1,7 @@
 //! The operations that add, replace and remove logs after startup, and the close. Implements manager.md 3, 8-10.
+//!
+//! A *future log* is the copy that a move builds in another directory. A log is *frozen* while its appends are blocked, so that its
+//! directory can be renamed or replaced.
 
 mod adopt;
 mod catch_up;
@@ -138,18 +141,19 @@ impl Lifecycle {
         let logs = self.registry.take_all();
         Log::start_flushes(logs.iter());
         let outcomes = self.close_logs(&logs);
-        let mut first = Ok(());
+        let mut first_failure = Ok(());
         // A directory that startup could not load has accepted no record, so its failure is not one of the close.
         for dir in self.dirs.all().iter().filter(|dir| dir.was_loaded()) {
             let mut here = logs.iter().zip(&outcomes).filter(|(log, _)| dir.holds(log));
             let closed = here.try_for_each(|(_, outcome)| outcome.clone());
             let closed = closed.and_then(|()| self.dirs.shut_down(dir, &logs, self.broker_epoch));
-            first = first.and(closed);
+            first_failure = first_failure.and(closed);
         }
         self.release();
-        first
+        first_failure
     }
 
+    /// Ends the manager without writing anything, as a crash of the process would.
     pub(super) fn abandon(&self) {
         self.context.close();
         self.cleaning.abort_all();

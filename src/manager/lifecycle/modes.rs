@@ -32,9 +32,10 @@ impl LogModes {
         let Some((mut folder, files)) = self.0 else {
             return Ok(());
         };
-        for (read, class) in [(0o040, 0o070), (0o004, 0o007)] {
-            if files.mode & read == 0 {
-                folder.mode &= !class;
+        // The group, and then all others.
+        for (read_bit, class_bits) in [(0o040, 0o070), (0o004, 0o007)] {
+            if files.mode & read_bit == 0 {
+                folder.mode &= !class_bits;
             }
         }
         modes::apply(fs, folder, copy)

@@ -46,6 +46,7 @@ fn undo_rename(dir: &LogDir, partition: &TopicPartition, path: &Path, future: &P
 }
 
 impl Lifecycle {
+    /// Moves a log to the log directory `to`. `proceed` is called between steps, and its error interrupts the move.
     pub(crate) fn move_log(
         &self,
         log: &Arc<Log>,
@@ -57,6 +58,7 @@ impl Lifecycle {
         moved.and(self.dirs.trim_outdated_future(log.partition()))
     }
 
+    /// Checks that the move can start, and repeats it if its swap finds the disk full.
     fn copy_and_swap(
         &self,
         log: &Arc<Log>,
@@ -89,6 +91,8 @@ impl Lifecycle {
         Ok(())
     }
 
+    /// One attempt: creates or resumes the copy, lets it catch up, and swaps. A failure deletes the copy, unless `proceed` has interrupted
+    /// the move or the next startup needs the copy.
     fn try_move(
         &self,
         log: &Arc<Log>,
@@ -171,19 +175,20 @@ impl Lifecycle {
         let future = future.filter(|future| to.holds(future));
         let mut request = log.request_to_copy(space);
         // The copy reports a file that cannot be read.
-        let quarantined = |log: &Log| -> u64 {
+        let quarantined_bytes = |log: &Log| -> u64 {
             let (fs, dir) = (self.context.fs(), log.dir().join(QUARANTINE_DIR));
             let entries = fs.list(&dir).into_iter().flatten();
             let files = entries.flat_map(|entry| fs.stat(&dir.join(entry.name)));
             files.map(|file| file.len + usage.budget.block).sum()
         };
         // Each roll adds indexes and a snapshot, and leaves a part of a block unused.
-        let files_of = |rolls: u64| rolls * (usage.budget.roll_bytes() + usage.budget.block);
-        request.bytes += quarantined(log) + files_of(request.rolls.saturating_sub(1));
+        let roll_overhead = |rolls: u64| rolls * (usage.budget.roll_bytes() + usage.budget.block);
+        request.bytes += quarantined_bytes(log) + roll_overhead(request.rolls.saturating_sub(1));
         request.bytes = match future {
             Some(future) => {
                 let rolls = future.segments().len().saturating_sub(1) as u64;
-                let copied = future.size_bytes() + quarantined(&future) + files_of(rolls);
+                let copied =
+                    future.size_bytes() + quarantined_bytes(&future) + roll_overhead(rolls);
                 request.bytes.saturating_sub(copied)
             }
             None => request.bytes + space.new_log().bytes,
@@ -260,7 +265,8 @@ impl Lifecycle {
         Ok(future)
     }
 
-    /// Replaces the log's files with those of the future log.
+    /// Replaces the log's files with those of the future log. Freezes the log, completes and closes the copy, writes the intent, renames
+    /// the copy, and retires the old directory.
     fn swap(&self, moving: &mut Move<'_>, to: &LogDir) -> Result<()> {
         let _swapping = self.registry.begin_swap();
         self.context.check_open()?;
@@ -303,9 +309,9 @@ impl Lifecycle {
         let no_commits = self.copy_group_files(log, future, from, to)?;
         let intent = MoveIntent::new(partition, &log.dir(), &future.dir())?;
         let failed = |e| from.record_error(e);
-        let noted = self.context.essential(|| intent.write(fs));
+        let intent_written = self.context.essential(|| intent.write(fs));
         let mut undone = Ok(());
-        let moved = noted.map_err(failed).and_then(|()| {
+        let moved = intent_written.map_err(failed).and_then(|()| {
             let before = future.dir();
             to.rename(&before, &intent.to)
                 .and_then(|()| self.load_moved(future, to, &intent.to))

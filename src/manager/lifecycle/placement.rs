@@ -13,18 +13,18 @@ pub(super) struct Candidate {
 /// cordoned directories are online, returns the first of them.
 #[must_use]
 pub(super) fn by_preference(candidates: &[Candidate]) -> Vec<usize> {
-    let live = || {
+    let online = || {
         let all = candidates.iter().enumerate();
         all.filter(|(_, candidate)| candidate.is_online)
     };
-    let mut open: Vec<(usize, &Candidate)> = live()
+    let mut uncordoned: Vec<(usize, &Candidate)> = online()
         .filter(|(_, candidate)| !candidate.is_cordoned)
         .collect();
-    if open.is_empty() {
-        return live().map(|(at, _)| at).take(1).collect();
+    if uncordoned.is_empty() {
+        return online().map(|(at, _)| at).take(1).collect();
     }
-    open.sort_by_key(|(_, candidate)| candidate.logs);
-    open.into_iter().map(|(at, _)| at).collect()
+    uncordoned.sort_by_key(|(_, candidate)| candidate.logs);
+    uncordoned.into_iter().map(|(at, _)| at).collect()
 }
 
 #[cfg(test)]

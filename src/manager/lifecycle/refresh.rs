@@ -23,7 +23,8 @@ use crate::manager::dirs::{Checkpoints, Dirs, LogDir};
 use crate::manager::registry::contains;
 use crate::types::{TimestampMs, TopicPartition};
 
-/// The version of a log directory, its expiry, and the version of the registry.
+/// What must be unchanged to skip the listing of a log directory: the watch's version of its entries, when that version expires, and the
+/// registry's change count.
 type SearchState = (u64, Deadline, u64);
 
 /// What a read-only manager keeps between two refreshes.
@@ -155,6 +156,7 @@ impl Lifecycle {
         }
     }
 
+    /// Refreshes the known logs, and then loads those that have appeared. Returns the first failure after trying all.
     pub(crate) fn refresh(&self) -> Result<()> {
         self.context.check_open()?;
         let Some(refresher) = &self.refresher else {
@@ -163,7 +165,7 @@ impl Lifecycle {
         self.expire_read_only_producers();
         let _loading = self.registry.lock_loading();
         self.context.check_open()?;
-        let (mut first, mut found) = (Ok(()), Vec::new());
+        let (mut first_failure, mut found) = (Ok(()), Vec::new());
         let logs = self.registry.logs();
         for dir in self.dirs.online() {
             let refreshed = refresher.checkpoints(dir).map(|checkpoints| {
@@ -171,14 +173,14 @@ impl Lifecycle {
                 for log in &logs {
                     if dir.holds(log) && !log.is_current(&checkpoints.stored(log.partition())) {
                         let refreshed = self.refresh_one(log, &checkpoints.stored(log.partition()));
-                        first = first.clone().and(refreshed);
+                        first_failure = first_failure.clone().and(refreshed);
                     }
                 }
             });
-            first = first.and(refreshed);
+            first_failure = first_failure.and(refreshed);
         }
         self.context.close_unlinked_files();
-        first = first.and(self.topics.reread_changed(&logs));
+        first_failure = first_failure.and(self.topics.reread_changed(&logs));
         // After all logs, because a deleted one may have been created again in any directory.
         for dir in self.dirs.online() {
             let mut here = logs.iter().filter(|log| dir.holds(log));
@@ -195,7 +197,7 @@ impl Lifecycle {
                 let mut searched = refresher.searched.lock();
                 searched.insert(dir.path().to_owned(), state);
             }
-            first = first.and(listed.map(|new| found.extend(new)));
+            first_failure = first_failure.and(listed.map(|new| found.extend(new)));
         }
         // A transient failure is recorded again below if it persists.
         self.registry.remove_failed_if(|failed| {
@@ -215,7 +217,7 @@ impl Lifecycle {
             }
         }
         if found.is_empty() {
-            return first;
+            return first_failure;
         }
         // A new partition may have newer settings than the known ones, which may even be those of a deleted topic.
         let topics: BTreeSet<_> = found.iter().map(|log| &log.partition.topic).collect();
@@ -224,7 +226,7 @@ impl Lifecycle {
         for log in &logs {
             log.mark_properties_changed();
         }
-        first.and(self.topics.reread_changed(&logs))
+        first_failure.and(self.topics.reread_changed(&logs))
     }
 
     /// Expires the producers of a read-only manager, which has no background thread. Expiry depends on the wall clock, so it
@@ -244,6 +246,7 @@ impl Lifecycle {
         }
     }
 
+    /// Refreshes one log. If its owner has deleted it and created another in its place, loads that.
     pub(crate) fn refresh_log(&self, log: &Arc<Log>) -> Result<()> {
         self.context.check_open()?;
         log.check_open()?;
@@ -279,6 +282,7 @@ impl Lifecycle {
         Ok(())
     }
 
+    /// Refreshes a log with its `stored` checkpoints, and unregisters it if its owner has deleted it.
     fn refresh_one(&self, log: &Arc<Log>, stored: &Stored) -> Result<()> {
         // If a reader found that the log was deleted, it is already closed.
         if log.check_open().is_err() || log.refresh(Some(stored))? == Refreshed::Gone {

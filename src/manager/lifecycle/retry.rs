@@ -13,6 +13,7 @@ use crate::manager::{Access, FailedLog, Role};
 use crate::types::TopicPartition;
 
 impl Lifecycle {
+    /// Loads a failed log again. Returns the log at once if it is already served.
     pub(crate) fn retry_log(&self, partition: &TopicPartition) -> Result<Arc<Log>> {
         // The current logs stay unlocked, so that other calls proceed during the recovery. A close waits.
         let _loading = self.registry.lock_loading();
@@ -96,6 +97,7 @@ impl Lifecycle {
         Ok(log)
     }
 
+    /// Deletes the copy in `dir` of a partition that was found in several directories.
     pub(crate) fn resolve(&self, partition: &TopicPartition, dir: &Path) -> Result<()> {
         let _no_load = self.registry.lock_loading();
         self.context.check_writable()?;
@@ -129,6 +131,7 @@ impl Lifecycle {
         Ok(())
     }
 
+    /// Makes the future log the current log of a partition that has none.
     pub(crate) fn promote_future(&self, partition: &TopicPartition) -> Result<Arc<Log>> {
         let _no_load = self.registry.lock_loading();
         let _swapping = self.registry.begin_swap();

@@ -143,7 +143,7 @@ impl<'a> Call<'a> {
         self.has_space_at(self.usage())
     }
 
-    /// `usage` is the result of [`Self::usage`].
+    /// Whether the change is worth another attempt. `usage` is the result of [`Self::usage`].
     pub(super) fn has_space_at(&self, usage: Option<Usage>) -> bool {
         match self.shortage {
             Shortage::Limit(_) | Shortage::Topic(_) => usage.is_none(),

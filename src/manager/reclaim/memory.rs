@@ -56,6 +56,7 @@ pub(super) struct Progress {
 }
 
 impl Memory {
+    /// What is known about a log. It is reset if the log was replaced or truncated.
     pub(super) fn of(&mut self, log: &Arc<Log>) -> &mut LogMemory {
         let known = self.logs.entry(log.partition().clone()).or_default();
         if (known.log.as_ptr(), known.truncations) != (Arc::as_ptr(log), log.truncation_count()) {
@@ -72,7 +73,7 @@ impl Memory {
         self.logs.retain(|_, known| known.log.strong_count() > 0);
     }
 
-    /// Whether the log has had a share of the last `bytes` that were appended.
+    /// Whether the log has had a share of the last `bytes` that were appended. Also adds its appends since the last call to the totals.
     pub(super) fn is_active(&mut self, log: &Arc<Log>, bytes: u64) -> bool {
         let appended = log.counts().bytes_in;
         let known = self.of(log);
@@ -112,6 +113,7 @@ impl LogMemory {
         self.corrupt.insert(base);
     }
 
+    /// Whether a split of the segment at `base` near `position` was recently found not to pay, because the records before it are live.
     pub(super) fn is_live(&self, base: Offset, position: u64, now: TimestampMs) -> bool {
         self.live_below
             .is_some_and(|(until, place)| place == (base, position) && now < until)
@@ -136,6 +138,7 @@ impl LogMemory {
         self.tombstone_bytes
     }
 
+    /// Whether a pass up to `end` is known to free nothing at present.
     pub(super) fn is_settled(&self, log: &Log, end: Offset) -> bool {
         self.settled
             .is_some_and(|(until, upto)| upto == end && log.now() < until)

@@ -9,6 +9,8 @@
 //! - A *table* is a compacted log. A *ring*, or *deleting topic*, has `klog.on.full=delete`.
 //! - A *sparse* segment of a store's queue has both finished and unfinished jobs.
 //! - The *headroom* is the part of a limit that ordinary writes leave free for rewrites. A *loan* lets a write use some of it.
+//! - The *relief reserve* is the part of a limit that only writes which free space, such as tombstones, may use.
+//! - A *budget* divides a limit into those parts. The *slack* of a log is what it can free without losing a record.
 //! - The *keeper* of a log is the reason why its records cannot be removed. A refusal names it, with a remedy.
 
 mod call;
@@ -122,6 +124,7 @@ impl Reclaim {
         }
     }
 
+    /// Finds out from `error` which bound has refused the change.
     fn shortage<'a>(&'a self, error: &Error, need: &Need<'a>) -> Shortage<'a> {
         let dir = error
             .path()
@@ -170,6 +173,7 @@ impl Reclaim {
         }
     }
 
+    /// Surveys, plans and takes steps until the change fits, must wait for another thread, or is refused.
     fn decide(&self, call: &mut Call<'_>, memory: &mut Memory) -> Result<Verdict> {
         memory.forget_deleted();
         self.context.check_writable()?;
@@ -271,6 +275,7 @@ impl Reclaim {
         (!call.has_space_at(usage)).then_some((state, usage))
     }
 
+    /// The state of one log for the planner. A log that this call must leave alone is shown as paused.
     fn survey(&self, log: &Arc<Log>, call: &mut Call<'_>, memory: &mut Memory) -> LogState {
         let partition = log.partition();
         let mut survey = Survey::new(log, self.cleaning.availability(partition));
@@ -353,16 +358,16 @@ impl Reclaim {
         survey.find_candidates(budget, memory)?;
         if &*partition.topic == OFFSETS_TOPIC {
             // Commits compact their own log, but only once it reaches into the headroom.
-            let (bytes, clean) = (survey.state.bytes(), memory.clean_bytes());
+            let (bytes, clean_bytes) = (survey.state.bytes(), memory.clean_bytes());
             // In a store it also shrinks by far more than it has grown, when the jobs of an outage are finished.
             // A write that needs the reserve cannot leave it to obsolete commits.
             let is_urgent = call.need.request.rank != Rank::Plain;
             let has_changed = || {
                 (is_urgent || bytes > budget.obsolete_commit_bytes())
-                    && bytes.abs_diff(clean) > budget.roll_bytes()
+                    && bytes.abs_diff(clean_bytes) > budget.roll_bytes()
             };
             let is_overdue = matches!(call.shortage, Shortage::Headroom(_))
-                || bytes > clean * 3 / 2 + budget.obsolete_commit_bytes()
+                || bytes > clean_bytes * 3 / 2 + budget.obsolete_commit_bytes()
                 || has_changed();
             if is_overdue && !self.cleaning.is_uncleanable(partition) {
                 survey.find_table(memory)?;
@@ -378,6 +383,7 @@ impl Reclaim {
         Ok(())
     }
 
+    /// Takes the steps of a plan, and records in `call` what each has achieved. Stops early when a new plan is needed.
     fn take_steps(
         &self,
         steps: Steps,
@@ -446,12 +452,14 @@ fn is_log_taken(error: &Error) -> bool {
     matches!(error.kind(), Busy | CleanPaused | CleanAborted)
 }
 
+/// Fits the segment sizes of a directory to the number of logs that are being appended to.
 fn set_segment_sizes(dir: &LogDir, budget: Budget, logs: &[Arc<Log>], memory: &mut Memory) {
     let active = logs
         .iter()
         .filter(|log| memory.is_active(log, budget.limit) && !log.config().cleanup_policy.compact)
         .count();
     let space = dir.health().space();
+    // The first argument of `set_roll_bytes` and the last of `segment_bytes` say whether the size is that of the rings.
     if memory.has_split_spent {
         space.set_roll_bytes(false, plan::segment_bytes(budget, active as u64, false));
     }

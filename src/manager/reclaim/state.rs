@@ -128,12 +128,14 @@ impl Keeper {
 }
 
 impl SegmentState {
+    /// Whether the segment has more than two thirds of `bytes`.
     pub(super) fn is_most_of(&self, bytes: u64) -> bool {
         self.bytes > bytes / 3 * 2
     }
 }
 
 impl LogState {
+    /// Rules out all splits, except of segments that are larger than `bytes`.
     pub(super) fn forbid_splits_up_to(&mut self, bytes: u64) {
         for segment in &mut self.segments {
             segment.can_split &= segment.bytes > bytes;
@@ -185,11 +187,11 @@ impl State {
                 *largest = log;
             }
         }
-        let rest = taken.saturating_sub(topics.values().map(|(bytes, _)| bytes).sum());
+        let other_file_bytes = taken.saturating_sub(topics.values().map(|(bytes, _)| bytes).sum());
         let mut holders: Vec<_> = topics
             .into_values()
             .map(|(bytes, log)| (bytes, Some(log)))
-            .chain([(rest, None)])
+            .chain([(other_file_bytes, None)])
             .collect();
         holders.sort_by_key(|(bytes, _)| Reverse(*bytes));
         // Records are easier to remove than the other files, so a smaller topic is named beside those.

@@ -21,8 +21,8 @@ use crate::manager::on_roll::remove_expired;
 use crate::types::Offset;
 
 impl Reclaim {
-    /// Returns whether the step changed anything. Fails with BUSY or CLEAN_PAUSED if another thread has taken the log.
-    /// `roll_bytes` is what the files of a new segment count for.
+    /// Takes one step on a log, which the survey has `seen` in this state. Returns whether the step changed anything. Fails with BUSY or
+    /// CLEAN_PAUSED if another thread has taken the log. `roll_bytes` is what the files of a new segment count for.
     pub(super) fn take_step(
         &self,
         log: &Arc<Log>,
@@ -31,6 +31,8 @@ impl Reclaim {
         roll_bytes: u64,
         memory: &mut Memory,
     ) -> Result<bool> {
+        // A split that only prepares a compaction is skipped if it would not pay. Remembering that changes the next plan, so it counts as a
+        // change.
         if let Step::Split(base, position) = step
             && seen.table.and_then(|table| table.held) == Some((base, position))
             && position != seen.spent_bytes
@@ -103,6 +105,7 @@ impl Reclaim {
         }
     }
 
+    /// Removes the old producer snapshots, which only make a truncation faster.
     pub(super) fn drop_snapshots(&self, log: &Log) -> Result<()> {
         log.spilling(|| {
             let base = log.sync_closed_segments()?;
@@ -121,6 +124,7 @@ impl Reclaim {
         })
     }
 
+    /// Compacts a table, and records in `memory` what that has freed and whether another pass can free more.
     fn compact(&self, log: &Arc<Log>, roll_bytes: u64, memory: &mut LogMemory) -> Result<()> {
         let started_at = log.now();
         let (_, end) = Survey::new(log, Availability::Free).cleanable_end()?;
@@ -230,7 +234,8 @@ impl Reclaim {
         }
     }
 
-    /// Deletes a future log whose move is not running, and whose original is healthy. Another move starts from the beginning.
+    /// Deletes a future log whose move is not running, and whose original is healthy. Another move starts from the beginning. Returns
+    /// whether it was deleted.
     pub(super) fn remove_future(&self, future: &Log) -> bool {
         let partition = future.partition();
         let Ok(_no_move) = self.registry.begin_move(partition) else {

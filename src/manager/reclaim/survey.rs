@@ -79,6 +79,7 @@ impl<'a> Survey<'a> {
         }
     }
 
+    /// Whether retention may delete records of the log.
     fn deletes(&self) -> bool {
         self.config.deletion.is_managed && self.config.cleanup_policy.delete
     }
@@ -91,6 +92,7 @@ impl<'a> Survey<'a> {
         Ok(())
     }
 
+    /// Finds the offset below which all records are spent.
     pub(super) fn find_spent(&mut self) {
         let consumed = match self.hold {
             Some(position) if self.deletes() => position,
@@ -109,14 +111,14 @@ impl<'a> Survey<'a> {
             _ => {}
         }
         self.state.spent_bytes = self.spent_bytes()?;
-        let mut left = self.state.bytes();
+        let mut remaining_bytes = self.state.bytes();
         let states = self.state.segments.iter_mut();
         for (nth, (state, segment)) in states.zip(self.segments.iter()).enumerate() {
             let is_large = state.bytes > budget.segment_bytes();
             let is_candidate = is_large
                 || nth == 0 && self.state.spent_bytes > 0
-                || is_ring && state.is_most_of(left);
-            left -= state.bytes;
+                || is_ring && state.is_most_of(remaining_bytes);
+            remaining_bytes -= state.bytes;
             state.can_split =
                 is_candidate && !memory.is_corrupt(state.base) && segment.has_several_batches();
             if is_ring && state.bytes > 0 {
@@ -183,7 +185,8 @@ impl<'a> Survey<'a> {
         Ok(self.position(first.base, below)?.max(partial_surplus))
     }
 
-    /// Returns the first uncleanable offset, and that offset rounded down to a segment boundary unless it is the log end.
+    /// Returns the first uncleanable offset, and that offset rounded down to a segment boundary unless it is the log end. Updates the
+    /// keeper if a transaction or the compaction lag sets that offset.
     pub(super) fn cleanable_end(&mut self) -> Result<(Offset, Offset)> {
         let (end, watermarks) = self.log.ends();
         let stable = watermarks.last_stable_offset();
@@ -205,6 +208,7 @@ impl<'a> Survey<'a> {
         }
     }
 
+    /// Finds what a compaction of the log can reach, and what keeps its remaining records.
     pub(super) fn find_table(&mut self, memory: &LogMemory) -> Result<()> {
         let (bound, end) = self.cleanable_end()?;
         let segments = self.state.below(end);
@@ -262,7 +266,7 @@ fn keeper_of_latest(log: &Log) -> Keeper {
     StoreKeeper::of_latest(log).map_or(Keeper::LatestValues, Keeper::Store)
 }
 
-/// Corruption only rules out a split. The segment can still be deleted.
+/// Turns corruption into `None`. Corruption only rules out a split. The segment can still be deleted.
 fn unless_corrupt<T>(found: Result<Option<T>>) -> Result<Option<T>> {
     match found {
         Err(e) if e.is_corrupt_data() => Ok(None),

@@ -39,11 +39,11 @@ pub(super) fn check_for_deleted_value(
     }
     let logs = registry.logs();
     let deletes = |&(log, batch): &(&Log, &[u8])| {
-        let shared = logs
+        let registered = logs
             .iter()
             .find(|other| std::ptr::eq(&raw const ***other, log));
         // A log that cannot be read may have the value, and refusing could leave it full for good.
-        shared.is_some_and(|log| deletes_value(log, batch).unwrap_or(true))
+        registered.is_some_and(|log| deletes_value(log, batch).unwrap_or(true))
     };
     if tombstones.iter().any(deletes) {
         space.note_freed_record();

@@ -23,6 +23,7 @@ pub(super) fn check(dir: &LogDir, state: &State, need: &Need<'_>) -> Result<()> 
     };
     let path_of = |log: &LogState| dir.partition_path(&log.partition);
     let logs: BTreeMap<_, _> = state.logs.iter().map(|log| (path_of(log), log)).collect();
+    // The most bytes of a file that would remain, where `u64::MAX` stands for all of it.
     let lasting = |path: &Path| {
         let parent = path.parent()?;
         if parent == dir.path() {
@@ -44,6 +45,7 @@ pub(super) fn check(dir: &LogDir, state: &State, need: &Need<'_>) -> Result<()> 
 /// written since the survey, so the present size of a segment proves nothing.
 fn lasting_bytes(log: &LogState, path: &Path, budget: Budget) -> Option<u64> {
     let name = path.file_name()?.to_str()?;
+    // The names of segment files start with their base offset. Other files stay, except the quarantine.
     if !name.starts_with(|first: char| first.is_ascii_digit()) {
         return (name != QUARANTINE_DIR).then_some(u64::MAX);
     }

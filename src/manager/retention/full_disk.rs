@@ -16,6 +16,7 @@ use crate::types::{Offset, TimestampMs};
 struct Freed {
     was_full: bool,
     deleted: Deleted,
+    /// How often it has tried to move an index into memory.
     borrowed: usize,
 }
 

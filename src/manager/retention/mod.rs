@@ -95,9 +95,9 @@ impl Retention {
             let config = log.config();
             let (partition, is_prompt) = (log.partition(), config.rules.has_prompt_upkeep);
             // The cleaner runs the retention of compacted logs, but a long pass over another log would delay that.
-            let is_cleaners =
+            let is_left_to_cleaner =
                 config.cleanup_policy.compact && !(is_prompt && config.cleanup_policy.delete);
-            if !config.deletion.is_managed || is_cleaners {
+            if !config.deletion.is_managed || is_left_to_cleaner {
                 return Ok(None);
             }
             // The policy may change to `compact` meanwhile, so the cleaner is excluded. A busy log waits for the next pass.
@@ -126,8 +126,8 @@ impl Retention {
         admit: impl Fn(&'a Log) -> Result<Option<G>>,
     ) -> Result<Vec<Retained>> {
         let outcomes = self.retain_each(logs, pass, |log| {
-            let turn = |guard| (Arc::new(log.config().in_background()), guard);
-            admit(log).map(|guard| guard.map(turn))
+            let with_config = |guard| (Arc::new(log.config().in_background()), guard);
+            admit(log).map(|guard| guard.map(with_config))
         });
         outcomes
             .into_iter()
@@ -146,7 +146,8 @@ impl Retention {
         outcomes.into_iter().map(|(_, outcome)| outcome).collect()
     }
 
-    /// Runs retention on the logs for which `admit` returns limits and a guard against the cleaner.
+    /// Runs retention on the logs for which `admit` returns limits and a guard against the cleaner. It first raises all their start offsets
+    /// and then deletes the segments, so that one checkpoint per directory covers them.
     fn retain_each<'a, G>(
         &self,
         logs: &'a [Arc<Log>],
@@ -182,8 +183,8 @@ impl Retention {
         outcomes.into_iter().map(without_index).collect()
     }
 
-    /// Deletes the segments below the start offset of a log whose retention has `begun`. `checkpointed` lists the directories
-    /// that have stored that offset already. On a full disk, frees space and begins again.
+    /// Deletes the segments below the start offset of a log whose retention has `begun`. `checkpointed` lists the directories that have
+    /// stored that offset already. On a full disk, frees space and begins again. `begun` holds whether any segment has expired.
     fn finish<'s>(
         &'s self,
         log: &Log,
@@ -193,9 +194,9 @@ impl Retention {
     ) -> Result<Retained> {
         let begun = Cell::new(Some(begun));
         let deleted = self.retain_freeing_space(log, config, || {
-            let first = begun.take();
-            let is_retry = first.is_none();
-            if !first.unwrap_or_else(|| log.begin_retention_under(config))? {
+            let first_attempt = begun.take();
+            let is_retry = first_attempt.is_none();
+            if !first_attempt.unwrap_or_else(|| log.begin_retention_under(config))? {
                 return Ok(Deleted::default());
             }
             // A power failure may undo the renames, so the log start offset is stored first.

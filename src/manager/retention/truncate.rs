@@ -34,12 +34,14 @@ impl PartialBatch {
 }
 
 impl Retention {
+    /// Durably removes the records from `target` on, also from the future log. Returns whether the log had any.
     pub(crate) fn truncate_to(
         &self,
         log: &Arc<Log>,
         target: Offset,
         partial: PartialBatch,
     ) -> Result<bool> {
+        // At or beyond the log end no record is removed, so no checkpoint has to be lowered.
         if log.truncate_beyond_end(target)? {
             return Ok(false);
         }
@@ -49,20 +51,25 @@ impl Retention {
         self.with_future(log, target, || self.remove_tail(log, target, partial))
     }
 
+    /// Truncates the log itself to a `target` below its end. Lowers the cleaner checkpoint, the other checkpoints and the committed offsets
+    /// first. Returns whether any record was removed.
     fn remove_tail(&self, log: &Arc<Log>, target: Offset, partial: PartialBatch) -> Result<bool> {
         let _paused = self.cleaning.hold(log.partition())?;
-        // The last remaining segment receives new records, so the cleaner must treat all of it as dirty.
         let segments = log.segments();
-        let left = segments.floor(target).map_or(target, |s| s.base_offset());
-        self.lower_cleaner_offset(log, left)?;
+        // The last remaining segment receives new records, so the cleaner must treat all of it as dirty.
+        let last_kept_base = segments.floor(target).map_or(target, |s| s.base_offset());
+        self.lower_cleaner_offset(log, last_kept_base)?;
+        // The bound for the checkpointed offsets in the ordinary case. The remaining batches end below `target` if it is inside one.
         let mut limit = Limit::TruncateTo {
             end: target,
             batches_end: log.end_after_truncation(target)?,
         };
         if segments.floor(target).is_none() {
+            // `target` is below all segments, so the log restarts there, empty.
             limit = Limit::RestartAt(target);
             self.empty_if_start_above(log, target)?;
         } else if target < log.start_offset() {
+            // `target` is among the deleted records that a segment still holds. The log is first emptied under its present start offset.
             // Otherwise a crash after the stored start offset is lowered would bring the deleted records back.
             self.restart(log, log.start_offset(), || log.truncate_deleted(target))?;
         }
@@ -71,17 +78,20 @@ impl Retention {
             if partial == PartialBatch::Refuse {
                 log.check_batch_boundary(target)?;
             }
+            // Lowers the committed offsets to `target` first.
             self.groups
                 .rewinding(log, target, || log.truncate_to(target))
         })
     }
 
+    /// Durably removes all records. The log continues at `target`, and starts at `start` (default: `target`).
     pub(crate) fn truncate_fully(
         &self,
         log: &Arc<Log>,
         target: Offset,
         start: Option<Offset>,
     ) -> Result<()> {
+        // The log rejects a negative offset. Get its error before any checkpoint is changed.
         if target.0 < 0 || start.is_some_and(|start| start.0 < 0) {
             return log.truncate_fully(target, start);
         }
@@ -119,9 +129,11 @@ impl Retention {
         truncated.and_then(|value| trimmed.map(|()| value))
     }
 
+    /// Durably raises the log start offset to `before`. Returns the new log start offset.
     pub(crate) fn delete_records(&self, log: &Arc<Log>, before: Offset) -> Result<Offset> {
         let (high_watermark, start) = (log.high_watermark(), log.start_offset());
         let target = log.deletion_target(before);
+        // Neither case needs a checkpoint: the log has nothing to delete, or returns the error for an offset out of range.
         if target <= start || target > high_watermark {
             return log.delete_records(before);
         }
@@ -131,6 +143,7 @@ impl Retention {
         })
     }
 
+    /// As [`Self::delete_records`] for each log, but with one checkpoint for each directory.
     pub(crate) fn delete_records_of(&self, targets: &[(Arc<Log>, Offset)]) -> Vec<Result<Offset>> {
         for dir in self.dirs.online() {
             let here = targets.iter().filter(|(log, target)| {
@@ -168,8 +181,8 @@ impl Retention {
         })
     }
 
-    /// Empties a log that is about to restart at `target`, below its start offset. The stored start offset is lowered first,
-    /// which would otherwise bring back the deleted records that the first segment still holds.
+    /// Prepares a restart at a `target` below the log start offset. That restart lowers the stored start offset first, so a crash could
+    /// bring back deleted records that the first segment still holds. If it holds any, this empties the log at its present start offset.
     fn empty_if_start_above(&self, log: &Arc<Log>, target: Offset) -> Result<()> {
         let start = log.start_offset();
         let first = log.segments().first().map(|first| first.base_offset());

@@ -1,4 +1,6 @@
 //! Applies the verdict on the logs whose whole partition directory is gone (`src/log/verdict.rs`).
+//!
+//! The corruption policy decides whether such a log fails to load, is only reported, or is created again without its records.
 
 use std::path::PathBuf;
 
@@ -99,6 +101,7 @@ impl Plan<'_> {
             }
             if verdict != Verdict::Warn && options.access == Access::Own {
                 recreate_lost_log(fs, dir.path(), &partition)?;
+                // Only `klog.incomplete` is updated. The recovery point stays, because loading takes the log end offset from it.
                 let mut unchanged = dir.checkpoints().recovery_points().clone();
                 accept_missing_logs(fs, dir.path(), &mut unchanged, &|log| *log == partition)?;
             }

@@ -1,4 +1,6 @@
 //! Startup: opens the directories, then loads every log in them, in parallel. Implements manager.md 2.
+//!
+//! A `Job` is one log to load. `Plan` lists the jobs, and removes those of the logs that must not be served.
 
 mod lost_logs;
 mod moves;
@@ -174,6 +176,7 @@ fn link_error(fs: &dyn FileSystem, path: &Path) -> Option<Error> {
     check_link(fs, dir, entry).err()
 }
 
+/// Whether a partition directory is known not to exist, not even as a dangling link.
 fn is_gone(fs: &dyn FileSystem, path: &Path) -> bool {
     !exists(fs, path).unwrap_or(true) && link_error(fs, path).is_none()
 }

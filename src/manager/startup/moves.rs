@@ -78,8 +78,8 @@ impl Plan<'_> {
         }
     }
 
-    /// `sources` are the old logs of the moves that may have taken place. Any of them may be outdated, so it replaces only a log that
-    /// was moved to it.
+    /// Decides what happens to the old log of one move. `sources` are the old logs of the moves that may have taken place. Any of them may
+    /// be outdated, so it replaces only a log that was moved to it.
     fn decide<'a>(
         &self,
         intent: &MoveIntent,
@@ -119,6 +119,7 @@ impl Plan<'_> {
         }
     }
 
+    /// Carries out a decision and reports it. Clears the intent, unless the decision is postponed.
     fn apply(
         &self,
         decision: &Decision<'_>,

@@ -124,7 +124,7 @@ impl Plan<'_> {
     }
 }
 
-/// A dangling link with the name of a partition counts too, so that the partition fails to load.
+/// Whether an entry is a directory. A dangling link with the name of a partition counts too, so that the partition fails to load.
 fn is_dir(fs: &dyn FileSystem, dir: &Path, entry: &DirEntry) -> bool {
     entry.kind == EntryKind::Dir
         || (matches!(classify_dir(&entry.name), DirKind::Log(_))
@@ -193,6 +193,7 @@ pub(super) fn read_topics(
     Ok(topics)
 }
 
+/// Reports the first [`REPLAYED_MAX`] findings, and one more that counts the rest.
 fn report_capped<'j>(mut found: impl Iterator<Item = (&'j Job, String)>, report: &mut Report) {
     let mut add = |(job, text): (&Job, String)| {
         report.add(FindingKind::Config, log_in(&job.path, &job.partition), text);

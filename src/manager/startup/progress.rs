@@ -60,15 +60,17 @@ pub(super) struct LogProgress {
 
 impl RecoveryProgress for LogProgress {
     fn recovered_below(&self, offset: Offset) -> Result<()> {
+        // A file of this log is only in memory, so its checkpointed recovery point must not advance.
         if has_spilled() {
             return Ok(());
         }
         let mut points = self.dir.recovery_points.lock();
-        let is_lowered = points.set(&self.partition, Some(offset)) > Some(offset);
-        let worthwhile = points.entries().len() as u64 * BYTES_PER_ENTRY;
+        let previous = points.set(&self.partition, Some(offset));
+        let is_lowered = previous > Some(offset);
+        let worthwhile_bytes = points.entries().len() as u64 * BYTES_PER_ENTRY;
         if !is_lowered
             && !points.is_due()
-            && self.dir.recovered_bytes.load(Ordering::SeqCst) < worthwhile
+            && self.dir.recovered_bytes.load(Ordering::SeqCst) < worthwhile_bytes
         {
             return Ok(());
         }

@@ -19,6 +19,7 @@ use crate::manager::{Access, Role};
 use crate::segment::BatchScan;
 
 impl Plan<'_> {
+    /// While there are several offsets logs, removes the job of one that only repeats group files. The owner also deletes that log.
     pub(super) fn drop_second_offsets_logs(
         &self,
         dirs: &[LogDir],
@@ -80,6 +81,7 @@ fn only_repeats_files(fs: &dyn FileSystem, offsets: &Job, jobs: &[Job]) -> Resul
     Ok(has_records)
 }
 
+/// Whether a record is a commit of klog's own, for which a group file has a commit that takes precedence.
 fn is_overridden(fs: &dyn FileSystem, record: &Record<'_>, jobs: &[Job]) -> Result<bool> {
     let Some((group, partition)) = parse_key(record.key.unwrap_or_default())? else {
         return Ok(false);

@@ -55,6 +55,7 @@ pub(crate) struct BrokerView {
 enum Metadata {
     /// There is neither a metadata log nor a `meta.properties`.
     NoBroker,
+    /// A directory has a `meta.properties`, but no metadata log was found.
     Absent,
     Unusable(Error),
     Intact {
@@ -197,6 +198,7 @@ impl BrokerView {
         partition_metadata::parse(&content).ok()
     }
 
+    /// Whose log this is, which decides where its configuration comes from. `is_created` says that klog created the log.
     pub(super) fn provenance(
         &self,
         topic: &str,
@@ -250,6 +252,7 @@ fn node_id(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Option<i32> {
     })
 }
 
+/// Extracts the topics' overrides and the dynamic defaults that apply to the broker `node_id`.
 fn parse(metadata: &ClusterMetadata, node_id: Option<i32>) -> Result<Metadata> {
     let brokers = &metadata.broker_configs;
     if node_id.is_none() && brokers.keys().any(|name| !name.is_empty()) {
@@ -258,6 +261,7 @@ fn parse(metadata: &ClusterMetadata, node_id: Option<i32>) -> Result<Metadata> {
             "it has keys for single brokers, but no meta.properties states this broker's node.id",
         ));
     }
+    // A broker's own keys are stored under its id, and those of the whole cluster under the empty name.
     let own = node_id.and_then(|id| brokers.get(&id.to_string()));
     let defaults = DynamicDefaults::parse(
         own.into_iter().flatten(),

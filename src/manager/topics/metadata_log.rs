@@ -110,6 +110,7 @@ struct Replay {
 }
 
 impl Replay {
+    /// Applies a snapshot file. Fails unless it ends with its footer.
     fn snapshot(&mut self, fs: &dyn FileSystem, path: &Path) -> Result<()> {
         let mut last_control = None;
         for_each_batch(fs, path, |batch| {

@@ -1,4 +1,10 @@
 //! The configuration of the broker and its topics. Gives each log its effective configuration, and warns about surprising ones.
+//!
+//! Terms:
+//!
+//! - *Passed* overrides are those that the program has given to this run, as opposed to those stored in `klog.properties`.
+//! - The *manager keys* are the program's topic defaults other than its limits. A topic stores them, so that a command, which lacks the
+//!   program's configuration, does not delete records that they keep.
 
 mod broker;
 mod metadata_log;
@@ -131,10 +137,10 @@ impl Topics {
 
     /// The settings of a new topic. Each configuration that this run has passed replaces the one before it, as it would for an existing
     /// topic. So the first run keeps the same records as the later ones.
-    fn initial_settings(&self, topic: &str, last: Option<&TopicOverrides>) -> TopicSettings {
+    fn initial_settings(&self, topic: &str, at_creation: Option<&TopicOverrides>) -> TopicSettings {
         let config = self.config();
         let at_open = self.config_at_open.overrides_for(topic);
-        let passed = [at_open, config.overrides_for(topic), last];
+        let passed = [at_open, config.overrides_for(topic), at_creation];
         let mut settings = TopicSettings::default();
         for overrides in passed.into_iter().flatten() {
             settings = match config.purpose() {
@@ -213,7 +219,7 @@ impl Topics {
         self.warn_about_copy(log);
     }
 
-    /// The copy of an interrupted move stays so that the move can resume, and no retention reaches it.
+    /// Warns of the copy that an interrupted move has left. It stays so that the move can resume, and no retention reaches it.
     fn warn_about_copy(&self, log: &Log) {
         if let Some(future) = self.registry.future(log.partition())
             && log.config().rules.has_prompt_upkeep
@@ -228,7 +234,7 @@ impl Topics {
         }
     }
 
-    /// The load report lists lost segments too, but not as a warning.
+    /// Warns of the records that loading found to be lost. The load report lists lost segments too, but not as a warning.
     fn warn_about_losses(&self, log: &Log) {
         let rules = log.config().rules;
         if let Some(text) = log.loss_at_load()

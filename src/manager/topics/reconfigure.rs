@@ -62,7 +62,8 @@ impl Topics {
         }
     }
 
-    /// A failure must not fail the caller, which may need the log to free space. The log's next flush tries again, and returns it.
+    /// Stores this manager's keys in all partitions of a topic, if they have changed. A failure must not fail the caller, which may need
+    /// the log to free space. The log's next flush tries again, and returns it.
     fn update_manager_keys(&self, topics: &mut StoredTopics, logs: &Logs, topic: &str) {
         let keys = self.manager_keys(topic);
         if let Some(settings) = keys.and_then(|keys| topics.with_manager_keys(topic, keys))
@@ -176,7 +177,7 @@ impl Topics {
             return Ok(());
         }
         let (logs, mut topics) = (self.registry.read(), self.stored.lock());
-        let mut first = Ok(());
+        let mut first_failure = Ok(());
         for topic in names {
             topics.remove_topic(topic);
             for log in partitions_of(&logs, topic) {
@@ -185,10 +186,10 @@ impl Topics {
                     log.mark_properties_changed();
                 }
             }
-            first = first.and(topics.accept_passed(topic, &self.config()));
+            first_failure = first_failure.and(topics.accept_passed(topic, &self.config()));
             self.apply_config(&mut topics, partitions_of(&logs, topic));
         }
-        first
+        first_failure
     }
 
     /// Ensures that a partition other than the `deleted` ones stores each topic's latest settings. A deletion frees space, so
@@ -267,6 +268,7 @@ impl Topics {
         let before = known.settings();
         let keeps_change =
             |log: &Arc<Log>| log.is_online() && self.dirs.check_not_superseded(log).is_ok();
+        // A log that an unfinished move has superseded would lose the change at the next startup, so some other partition must keep it.
         if settings != before && !partitions_of(logs, topic).any(keeps_change) {
             partitions_of(logs, topic).try_for_each(|log| self.dirs.check_not_superseded(log))?;
         }
@@ -275,17 +277,17 @@ impl Topics {
         let is_online = |log: &Log| self.dirs.of(log).is_some_and(LogDir::is_online);
         let any_online = partitions_of(logs, topic).any(|log| is_online(log));
         let reachable = || partitions_of(logs, topic).filter(|log| is_online(log) || !any_online);
-        let file_of = |log: &Log| {
+        let file_identity = |log: &Log| {
             let stat = self.context.fs().stat(&log.dir().join(FILE));
             stat.ok().map(|stat| stat.identity)
         };
-        let mut is_replaced = false;
+        let mut has_replaced_a_file = false;
         let stored = reachable().try_for_each(|log| {
-            let old = file_of(log);
+            let old = file_identity(log);
             // A killed process may have stored the same settings without a sync.
             let stored = self.store_settings(topics, log);
             let stored = stored.and_then(|()| log.sync_inherited_dir());
-            is_replaced |= stored.is_ok() || file_of(log) != old;
+            has_replaced_a_file |= stored.is_ok() || file_identity(log) != old;
             stored
         });
         let (Err(error), Some(known)) = (&stored, topics.get_mut(topic)) else {
@@ -294,7 +296,7 @@ impl Topics {
         known.set_settings(before)?;
         // After a failure the log's next flush tries again. One partition with the newest revision is enough.
         let restored = reachable().filter(|log| self.store_settings(topics, log).is_ok());
-        if restored.count() > 0 || !is_replaced {
+        if restored.count() > 0 || !has_replaced_a_file {
             return stored;
         }
         Err(error.clone().context(format_args!(

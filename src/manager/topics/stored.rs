@@ -52,6 +52,7 @@ pub(super) struct Topic {
     shared: Option<Arc<LogConfig>>,
 }
 
+/// One partition of a topic: what its `klog.properties` says, or must say.
 #[derive(Clone, Debug)]
 struct Member {
     log_id: Option<Uuid>,
@@ -113,6 +114,7 @@ impl Topic {
         }
     }
 
+    /// Whether the settings are the [`placeholder`].
     fn is_lost(&self) -> bool {
         self.stored
             .as_ref()
@@ -307,7 +309,8 @@ impl StoredTopics {
         }
     }
 
-    /// No file is created or repaired for this, but the next one that is written has the mark.
+    /// Sets or clears a partition's replica mark, in memory. No file is created or repaired for this, but the next one that is written has
+    /// the mark.
     pub(super) fn set_replica(&mut self, partition: &TopicPartition, is_replica: bool) {
         let Some(topic) = self.get_mut(&partition.topic) else {
             return;
@@ -420,6 +423,7 @@ impl StoredTopics {
         Some((topic, topic.members.get(&partition.partition)?))
     }
 
+    /// What the effective configuration of a partition depends on, apart from the manager's own configuration.
     pub(super) fn facts<'a>(&'a self, partition: &'a TopicPartition) -> LogFacts<'a> {
         let (topic, member) = self.member(partition).unzip();
         let topic_id = member.and_then(|member| member.topic_id);

@@ -73,6 +73,7 @@ pub(super) enum Plan {
     Refuse(String),
 }
 
+/// The plan that takes `steps`, or `None` if there are none.
 fn run(steps: impl IntoIterator<Item = (usize, Step)>) -> Option<Plan> {
     let steps = Steps::from_iter(steps);
     (!steps.is_empty()).then_some(Plan::Run(steps))
@@ -121,6 +122,7 @@ fn free_without_rewrite(state: &State, wanted: u64) -> Option<Plan> {
         .or_else(|| state.has_future.then_some(Plan::DropFuture))
 }
 
+/// Compacts the best of `all` segments. One that writes more than it frees is taken only if all together free `worthwhile` bytes.
 fn compact_queue(
     all: impl Iterator<Item = (usize, Sparse)> + Clone,
     worthwhile: u64,
@@ -128,6 +130,7 @@ fn compact_queue(
     run(choose(all, worthwhile).map(|(at, sparse)| (at, Step::CompactQueue(sparse))))
 }
 
+/// Deletes spent segments, the oldest of each log first, until `wanted` bytes are freed.
 fn delete_spent(state: &State, wanted: u64) -> Option<Plan> {
     let mut all = Vec::new();
     for (at, log) in state.available() {
@@ -194,12 +197,12 @@ impl Planner<'_> {
         Self::lend,
     ];
 
-    /// A little more than the gap saves a plan for each small segment.
+    /// Takes the steps that need no space. A little more than the gap saves a plan for each small segment.
     fn free_without_rewrite(&self) -> Option<Plan> {
         free_without_rewrite(self.state, self.gap.max(self.budget.segment_bytes() / 4))
     }
 
-    /// The files of a running rewrite inflate the gap.
+    /// Waits for another thread's rewrite, because its files inflate the gap.
     fn await_rewrite(&self) -> Option<Plan> {
         self.state.is_rewriting.then_some(Plan::Wait)
     }
@@ -209,7 +212,8 @@ impl Planner<'_> {
         self.drop_snapshots(self.budget.segment_bytes() / 2)
     }
 
-    /// This writes no more than it frees, or keeps finished jobs from costing a ring more than an eighth of the limit.
+    /// Compacts a segment of a queue. This writes no more than it frees, or keeps finished jobs from costing a ring more than an eighth of
+    /// the limit.
     fn compact_sparse_queues(&self) -> Option<Plan> {
         compact_queue(self.state.sparse(), self.budget.scale() / 8)
     }
@@ -224,7 +228,8 @@ impl Planner<'_> {
         self.compact_thin(self.budget.scale() / 64)
     }
 
-    /// Old data has taken the reserve, so each write would otherwise rewrite a segment for the little that the last one has freed.
+    /// Lends headroom in a store that was opened with its reserve in use. Old data has taken the reserve, so each write would otherwise
+    /// rewrite a segment for the little that the last one has freed.
     fn lend_to_crowded(&self) -> Option<Plan> {
         if !self.may_borrow_all() {
             return None;
@@ -232,7 +237,8 @@ impl Planner<'_> {
         self.lend()
     }
 
-    /// The space of finished jobs may be spread over all segments, and the next job needs all of it.
+    /// Compacts a queue for any gain, if the write is urgent. The space of finished jobs may be spread over all segments, and the next job
+    /// needs all of it.
     fn compact_any_queue(&self) -> Option<Plan> {
         if !self.is_urgent() {
             return None;
@@ -245,7 +251,8 @@ impl Planner<'_> {
         self.split_spent(self.is_urgent())
     }
 
-    /// A consumer that writes to a table would otherwise compact it for each record.
+    /// Lends headroom instead of compacting tables that have hardly changed. A consumer that writes to a table would otherwise compact it
+    /// for each record.
     fn lend_for_few_changes(&self) -> Option<Plan> {
         if !self.has_hardly_changed() {
             return None;
@@ -268,6 +275,7 @@ impl Planner<'_> {
         self.request.rank != Rank::Plain && !self.waits_for_any(URGENT_IDLE_MS)
     }
 
+    /// The reason for a refusal: what holds the space, and the remedy.
     fn explain(&self) -> String {
         let (taken, more) = match self.budget.bound {
             Bound::Limit => (self.usage.taken, RAISE_LIMIT),
@@ -304,7 +312,8 @@ impl Planner<'_> {
         compact_queue(thin, worthwhile)
     }
 
-    /// The journal has grown for speed while there was space. It keeps enough for a small write, or for this one.
+    /// Shortens a store's journal. The journal has grown for speed while there was space. It keeps enough for a small write, or for this
+    /// one.
     fn shrink_journal(&self) -> Option<Plan> {
         let uses_journal = self.request.reused > 0;
         let own = if uses_journal { self.request.bytes } else { 0 };
@@ -313,6 +322,7 @@ impl Planner<'_> {
             .then_some(Plan::ShrinkJournal(kept))
     }
 
+    /// Drops the old producer snapshots of all logs, if together they have `least` bytes or more.
     fn drop_snapshots(&self, least: u64) -> Option<Plan> {
         let logs = self
             .state
@@ -347,12 +357,14 @@ impl Planner<'_> {
         run([(at, Step::Compact)])
     }
 
+    /// Whether tables have changed, but each by less than a roll takes, and no other thread works on a log.
     fn has_hardly_changed(&self) -> bool {
         let dirty = self.changed().map(|(_, dirty, _)| dirty).max();
         !self.state.has_busy_log() && dirty.is_some_and(|dirty| dirty < self.budget.roll_bytes())
     }
 
-    /// No write is refused while a table holds replaced values, unless consumers are about to free space more cheaply.
+    /// Compacts the table with the most new bytes. No write is refused while a table holds replaced values, unless consumers are about to
+    /// free space more cheaply.
     fn compact_changed(&self) -> Option<Plan> {
         let is_worthwhile = |&(_, dirty, clean): &(usize, u64, u64)| {
             dirty > self.budget.scale() / 32
