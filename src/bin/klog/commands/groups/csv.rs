@@ -51,6 +51,11 @@ pub(super) fn read(
             refuse("expected GROUP,TOPIC,PARTITION,OFFSET, or TOPIC,PARTITION,OFFSET with --group")
         };
         let fields: Vec<_> = record.iter().collect();
+        // The crate accepts quotes anywhere, and would read `"1"2` as 12.
+        let is_in_row = |field: &&str| row.contains(&unpadded(field).replace('"', "\"\""));
+        if row.matches('"').count() % 2 == 1 || !fields.iter().all(is_in_row) {
+            return Err(malformed());
+        }
         let (before, [topic, number, offset]) = fields.split_last_chunk().ok_or_else(malformed)?;
         let partition = TopicPartition::new(
             unpadded(topic),
@@ -60,12 +65,11 @@ pub(super) fn read(
         let group = match (before, only) {
             ([], Some(group)) => group,
             ([group], _) => {
+                // Only blanks within the quotes are part of the name.
+                let is_exact = row.starts_with(&quoted(group));
+                let group = if is_exact { group } else { unpadded(group) };
                 // A program that quotes every field also quotes its row numbers.
-                let is_quoted = text[start..]
-                    .trim_start_matches(['\r', '\n', '\u{feff}'])
-                    .starts_with('"');
-                let is_deliberate = is_quoted && !row.contains(&format!(",\"{topic}\","));
-                let group = if is_quoted { group } else { unpadded(group) };
+                let is_deliberate = row.starts_with('"') && !row.contains(&quoted(unpadded(topic)));
                 if looks_garbled(group) && !is_deliberate && !is_known(group) {
                     return Err(refuse(
                         "its first field is no known group; remove row numbers and comments, or put only that field in double quotes to create the group",
@@ -79,6 +83,10 @@ pub(super) fn read(
             listed.insert((group.to_owned(), partition), Some(offset));
         }
     }
+}
+
+fn quoted(field: &str) -> String {
+    format!("\"{}\"", field.replace('"', "\"\""))
 }
 
 /// A field without the blanks around it. The crate leaves the quotes of a field that starts with a blank.
@@ -103,7 +111,7 @@ fn looks_garbled(group: &str) -> bool {
 pub(super) fn row(group: Option<&str>, partition: &TopicPartition, offset: Offset) -> String {
     let group = group.map_or_else(String::new, |group| {
         if group.contains(',') || looks_garbled(group) {
-            format!("\"{}\",", group.replace('"', "\"\""))
+            quoted(group) + ","
         } else {
             format!("{group},")
         }
