@@ -204,7 +204,8 @@ impl ConfigSet {
     /// starts with `log.` or `klog.`; any other may be a plug-in's, and is a warning. The line is in the message and in
     /// [`Error::record_index`].
     pub fn load_properties(&mut self, text: &[u8]) -> Result<Vec<ConfigWarning>> {
-        let properties = parse_properties(text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text))?;
+        let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
+        let properties = parse_properties(text)?;
         // On a copy, for an error must leave nothing behind.
         let mut loaded = self.clone();
         loaded.has_properties = self.purpose != Purpose::Program;
@@ -214,6 +215,13 @@ impl ConfigSet {
                     .context(format_args!("line {}", property.line))
                     .at_record(property.line)
             })?;
+            if !property.value.is_ascii() && !text.is_ascii() {
+                let key = &property.key;
+                let advice = format!(
+                    "{key} is read as ISO-8859-1, as Kafka does; write other characters than ASCII as \\uXXXX"
+                );
+                loaded.warn(Some(property.line), key, advice);
+            }
         }
         let new_warnings = loaded
             .warnings

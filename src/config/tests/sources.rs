@@ -286,7 +286,7 @@ fn an_error_in_a_text_names_its_line_and_leaves_the_set_as_it_was() {
 }
 
 #[test]
-fn a_text_in_utf_8_is_read_as_java_reads_it() {
+fn a_text_in_utf_8_is_read_as_java_reads_it_with_a_warning() {
     let mut config = ConfigSet::broker();
     let warnings = config
         .load_properties("log.dirs=/\u{e9}\n".as_bytes())
@@ -295,11 +295,11 @@ fn a_text_in_utf_8_is_read_as_java_reads_it() {
         config.get("log.dirs").unwrap().as_deref(),
         Some("/\u{c3}\u{a9}")
     );
-    assert_eq!(warnings, []);
+    assert_eq!((warnings.len(), warnings[0].line), (1, Some(1)));
     let mut config = ConfigSet::broker();
     assert_eq!(
         config
-            .load_properties(b"log.dirs=/\xe9\nlog.dir=/\\u00e9\\u20ac\n")
+            .load_properties(b"log.dirs=/\\u00e9\nlog.dir=/\\u00e9\\u20ac\n")
             .unwrap(),
         []
     );
