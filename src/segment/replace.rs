@@ -16,7 +16,7 @@ use super::Segment;
 use crate::error::{Error, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::sync::Mutex;
-use crate::io::{File, OpenMode};
+use crate::io::{File, OpenMode, modes};
 
 /// The number of bytes that are copied at a time.
 const STEP_BYTES: u64 = 1024 * 1024;
@@ -33,12 +33,10 @@ impl Segment {
         }
         let path = self.dir.join(self.prefix_file().name());
         let file = self.fs.open(&path, OpenMode::Truncate)?;
-        let copied = self
-            .copy_prefix(&*file, len)
+        let copied = modes::inherit(&*self.fs, &self.path(SegmentFileKind::Log), &path)
+            .and_then(|()| self.copy_prefix(&*file, len))
             .and_then(|()| file.sync())
-            .map_err(|e| {
-                e.context("copying what a cut leaves of a segment that a view holds bytes of")
-            });
+            .map_err(|e| e.context("copy the rest of a truncated segment that a view uses"));
         if let Err(error) = copied {
             // If this removal fails too, the partial copy is deleted at the next startup.
             let _ = self.fs.remove_file(&path);

@@ -11,7 +11,7 @@
 use crate::support;
 
 use std::os::fd::BorrowedFd;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -201,8 +201,11 @@ fn a_segment_of_a_view_is_not_cut_but_replaced() {
     fill(&log, 9);
     let held = Held::new(&log, 4);
     let old = inode(&home, "0.log");
+    let segment = home.dir.join("t-0/00000000000000000000.log");
+    std::fs::set_permissions(&segment, PermissionsExt::from_mode(0o600)).unwrap();
     assert!(manager.truncate_to(&log, Offset(6)).unwrap());
     assert_ne!(inode(&home, "0.log"), old, "another file has the name");
+    assert_eq!(segment.metadata().unwrap().mode() & 0o777, 0o600);
     assert_eq!(home.sizes(".log"), [(0, 6 * 72)]);
     assert!(home.sizes(".log.cleaned").is_empty());
     held.check();
