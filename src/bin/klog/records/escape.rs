@@ -50,7 +50,9 @@ pub(super) fn write(
         return out.write_all(rest);
     }
     for chunk in rest.utf8_chunks() {
-        write_text(out, chunk.valid(), also)?;
+        if !chunk.valid().is_empty() {
+            write_text(out, chunk.valid(), also)?;
+        }
         write_escapes(out, chunk.invalid())?;
     }
     Ok(())
@@ -72,7 +74,9 @@ fn write_text(out: &mut impl Write, mut text: &str, also: &[u8]) -> std::io::Res
     while let Some(next) = text[at..].chars().next() {
         let encoded = &text.as_bytes()[at..at + next.len_utf8()];
         if next.is_control() || next == '\\' || also.iter().any(|byte| encoded.contains(byte)) {
-            out.write_all(&text.as_bytes()[..at])?;
+            if at > 0 {
+                out.write_all(&text.as_bytes()[..at])?;
+            }
             write_escapes(out, encoded)?;
             (text, at) = (&text[at + encoded.len()..], 0);
         } else {
