@@ -14,7 +14,7 @@ use crate::manager::cleaning::Work;
 use crate::manager::dirs::LogDir;
 use crate::types::{TimestampMs, TopicPartition};
 
-/// A ranking serves one pass for this many logs.
+/// A ranking is used for one pass per this many logs. With 160 logs, for example, it is used for up to 10 passes.
 const LOGS_PER_PASS: usize = 16;
 
 /// The logs to clean before all are examined again.
@@ -22,7 +22,7 @@ const LOGS_PER_PASS: usize = 16;
 pub(super) struct Ranking {
     /// The filthiest is last.
     next: Vec<TopicPartition>,
-    /// In monotonic time.
+    /// When the ranking is too old to use, in monotonic time.
     expires_ms: i64,
 }
 
@@ -40,8 +40,8 @@ impl Ranking {
 }
 
 impl Compaction {
-    /// Cleans the next log of the ranking that is still dirty enough, or else ranks all logs again and cleans the filthiest. Returns `None`
-    /// if no log is dirty enough.
+    /// Cleans the next log of the ranking that is still dirty enough, or else ranks all logs again and cleans the filthiest. Never chooses
+    /// a log in `skipped`. Returns `None` if no log is dirty enough.
     pub(crate) fn clean_filthiest(
         &self,
         options: &CleanOptions<'_>,
@@ -75,6 +75,7 @@ impl Compaction {
         dirty.sort_by(|a, b| b.1.total_cmp(&a.1));
         let mut ranked = dirty.iter().map(|(log, _)| *log);
         let backoff_ms = self.topics.config().broker.cleaner.backoff_ms;
+        // The first log is cleaned below. The next ones are kept for later calls.
         let following = ranked.clone().take(logs.len() / LOGS_PER_PASS).skip(1);
         *self.ranking.lock() = Ranking {
             next: following.rev().map(|log| log.partition().clone()).collect(),
@@ -110,7 +111,8 @@ impl Compaction {
         Some(CleanedLog::new(log.partition(), outcome))
     }
 
-    /// Whether the cleaner may work on a log without being given its name.
+    /// Whether the cleaner may work on a log without being given its name. `deletion.policy` is `Some` while klog has suspended the log's
+    /// cleanup policy.
     pub(super) fn may_choose(&self, log: &Log) -> bool {
         let config = log.config();
         config.cleanup_policy.compact

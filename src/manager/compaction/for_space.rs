@@ -1,4 +1,5 @@
-//! Rewrites for a caller that waits for their space: a commit, or a write at the limit.
+//! Compactions and splits whose caller waits for the space that they free: a commit, or a write that has hit a limit. A *split* copies a
+//! segment into several, so that a part of it can be deleted or compacted.
 
 use std::sync::Arc;
 
@@ -39,7 +40,7 @@ impl Compaction {
         })
     }
 
-    /// Compacts a whole offsets log. A failure is an event.
+    /// Compacts a whole partition of `__consumer_offsets`. A failure is reported as an event.
     pub(in crate::manager) fn compact_now(&self, log: &Arc<Log>) {
         if let Err(error) = self.compact(log, Roll::First, None)
             && !matches!(error.kind(), ErrorKind::Busy | ErrorKind::Closed)
@@ -48,7 +49,8 @@ impl Compaction {
         }
     }
 
-    /// Runs one pass at full speed, and removes the replaced files.
+    /// Runs one pass at full speed, and removes the replaced files at once. `first_dirty` overrides the cleaner checkpoint. Returns `None`
+    /// if there is nothing to clean.
     pub(in crate::manager) fn compact(
         &self,
         log: &Arc<Log>,
@@ -67,7 +69,7 @@ impl Compaction {
         log.remove_due(TimestampMs(i64::MAX)).map(|_| cleaned)
     }
 
-    /// What a pass after a roll would do.
+    /// A dry run of the pass that could follow a roll. `None` if there is nothing to clean.
     pub(in crate::manager) fn preview(&self, log: &Arc<Log>) -> Result<Option<Cleaned>> {
         let options = CleanOptions {
             roll: Roll::First,
@@ -108,7 +110,7 @@ impl Compaction {
             .map(|pass| Some((pass, next.header.base_offset)))
     }
 
-    /// Splits the segment at `base` near `position`.
+    /// Splits the segment at `base` near the byte `position`. The caller has taken the log as `work`.
     pub(in crate::manager) fn split(
         &self,
         log: &Log,

@@ -23,9 +23,11 @@ pub(super) struct LastRuns {
     dead_threads: u64,
 }
 
+/// One finished pass.
 #[derive(Clone, Copy, Debug, Default)]
 struct Run {
     elapsed_ns: u64,
+    /// How long a record had waited for the pass beyond what the configuration allows.
     delay_ms: i64,
     stats: Stats,
 }
@@ -99,8 +101,8 @@ impl Compaction {
         let (dirs, clock) = (self.uncleanable_by_dir(), self.context.clock());
         let remembered = self.last_runs.lock();
         let runs = || remembered.runs.iter().map(|(_, run)| run);
-        let most = |of: fn(&Run) -> u64| runs().map(of).max().unwrap_or(0);
-        let all = |of: fn(&Stats) -> u64| runs().map(|run| of(&run.stats)).sum();
+        let max = |of: fn(&Run) -> u64| runs().map(of).max().unwrap_or(0);
+        let sum = |of: fn(&Stats) -> u64| runs().map(|run| of(&run.stats)).sum();
         #[allow(
             clippy::cast_possible_truncation,
             clippy::cast_sign_loss,
@@ -108,12 +110,12 @@ impl Compaction {
         )]
         let max_dirty_percent = (remembered.max_dirty_ratio * 100.0) as u64;
         CleanerGauges {
-            max_buffer_utilization_percent: most(|run| {
+            max_buffer_utilization_percent: max(|run| {
                 percent(run.stats.map_keys, run.stats.map_slots)
             }),
-            max_clean_time_secs: most(|run| run.elapsed_ns / 1_000_000_000),
-            max_compaction_delay_secs: most(|run| u64::try_from(run.delay_ms / 1000).unwrap_or(0)),
-            recopy_percent: percent(all(|s| s.written_bytes), all(|s| s.read_bytes)),
+            max_clean_time_secs: max(|run| run.elapsed_ns / 1_000_000_000),
+            max_compaction_delay_secs: max(|run| u64::try_from(run.delay_ms / 1000).unwrap_or(0)),
+            recopy_percent: percent(sum(|s| s.written_bytes), sum(|s| s.read_bytes)),
             dead_threads: remembered.dead_threads,
             max_dirty_percent,
             time_since_last_run_ms: remembered.last_choice.map_or(0, |last| {

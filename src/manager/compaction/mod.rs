@@ -1,8 +1,15 @@
-//! Compaction of a manager's logs: chooses the next log, runs one pass over it and checkpoints the result. Implements
-//! cleaner.md 2.1, 2.6, 2.8, 3.2-3.6, klog.h.
+//! Compaction of a manager's logs: chooses the next log, runs one pass over it and checkpoints the result. Implements tests/spec/cleaner.md
+//! 2.1, 2.6, 2.8, 3.2-3.6, klog.h.
 //!
-//! The manager ranks the dirty logs once for up to a sixteenth of its logs, and rewrites the cleaner checkpoint once a sixteenth of
-//! its entries have risen, so a round is linear in the partitions. A crash only repeats the passes that were not stored.
+//! Two measures keep the cost of cleaning all logs linear in their number:
+//!
+//! - A *ranking* orders the dirty logs by dirty ratio, the *filthiest* first. One ranking is used for several passes, up to a sixteenth of
+//!   the number of logs.
+//! - The cleaner checkpoint is rewritten only once a sixteenth of its entries have risen. A crash merely repeats the passes that were not
+//!   stored.
+//!
+//! To *take* a log is to get its `Work`, a guard that keeps other passes and retention away from it. To *examine* a log is to find its
+//! cleanable range and dirty ratio. A log is *managed* if the passes over all logs include it.
 
 mod choice;
 mod for_space;
@@ -205,9 +212,11 @@ impl Compaction {
         let partition = log.partition();
         check_compacted(log)?;
         if options.roll == Roll::First && !options.is_dry() {
+            // On a full disk, the roll may use a part of the directory's reserve while this guard exists.
             let borrowing = log.dir_health().space().borrow(Borrower::Compaction);
             log.roll_for_upkeep()?;
             drop(borrowing);
+            // Run retention, if the log has the rule that it does so after each roll.
             self.on_roll.enforce_limits(log);
         }
         let mut work = self.cleaning.begin_or_fail(partition)?;
@@ -286,7 +295,8 @@ impl Compaction {
             let found = Eraser::new(&future, is_erased, batch_bytes_max).count();
             found.is_ok_and(|found| found.records == 0)
         });
-        // Without a truncation, this still removes the files of its deleted segments.
+        // Empty the future log (the copy of a move) unless it has none of the erased records. `Offset::MAX` truncates nothing, but the call
+        // still removes the files of its deleted segments.
         let from = if future_has_none {
             Offset::MAX
         } else {
@@ -313,14 +323,17 @@ impl Compaction {
         })
     }
 
+    /// Stores `offset` as the log's first dirty offset.
     fn store_checkpoint(&self, log: &Log, offset: Offset, persist: Persist) -> Result<()> {
-        // Once the policy has changed, only this entry shows `verify` and a backup that the gaps come from compaction.
+        // The write may use the reserve, because the entry must not be missing. If the cleanup policy changes later, only this entry shows
+        // `klog verify` and a backup that the log's offset gaps come from compaction.
         self.context.essential(|| match persist {
             Persist::Now => self.dirs.store_cleaner_offset(log, offset),
             Persist::Buffered => self.dirs.buffer_cleaner_offset(log, offset),
         })
     }
 
+    /// Fails if the manager is closed, or if it is read-only and the pass is not a dry run.
     fn check_allowed(&self, options: &CleanOptions<'_>) -> Result<()> {
         self.context.check_open()?;
         if options.is_dry() {
@@ -426,13 +439,15 @@ impl Compaction {
             Ok(_) => self.cleaning.clear_uncleanable(log.partition()),
             Err(e) => self.cleaning.record_failure(log.partition(), e),
         }
-        // Even a failed pass has found the first dirty offset, which may have been unknown (cleaner.md 3.4).
+        // The offset to checkpoint. Even a failed pass has found the first dirty offset, which may have been unknown (tests/spec/cleaner.md
+        // 3.4).
         let end = match &outcome {
             Ok(cleaned) => Some(cleaned.end),
             Err(e) if was_stopped(e) => None,
             Err(_) => Some(cleanable.first_dirty),
         };
-        // A thread that has aborted the pass is about to change the log. One that aborts later waits for the checkpoint.
+        // If another thread has aborted the pass, it is about to change the log, so nothing is stored. A thread that aborts the pass after
+        // this check waits until the work has ended, and thus for the checkpoint.
         let stored = match end {
             Some(end) if !work.watch().is_aborted() => self.store_checkpoint(log, end, persist),
             _ => Ok(()),
@@ -471,7 +486,7 @@ impl Compaction {
                     }
                     failed.insert(partition);
                 }
-                // Retention visits every log, so it runs once for each ranking.
+                // A log was cleaned, and the ranking has more. Retention visits every log, so it waits until the ranking is used up.
                 Some(_) if !self.needs_new_ranking() => return Ok(true),
                 cleaned => {
                     match self.retain_compacted() {
@@ -490,9 +505,11 @@ impl Compaction {
         }
     }
 
-    /// Retention of the managed logs that are compacted (cleaner.md 2.8): by log start offset and, with `delete` in the
-    /// policy, by size and time. A cleaner thread starts at once, so it skips the logs whose configuration the program may
-    /// be about to replace. Unlike Kafka, it includes uncleanable logs, because deleting a segment needs none of its batches.
+    /// Runs retention on the managed logs that are compacted (tests/spec/cleaner.md 2.8): by log start offset and, with `delete` in the
+    /// policy, by size and time.
+    ///
+    /// It skips a log that the program may still open with another configuration, because a cleaner thread starts before the program has
+    /// opened its logs. Unlike Kafka, it includes uncleanable logs, because deleting a segment needs none of its batches.
     fn retain_compacted(&self) -> Result<()> {
         let logs = self.registry.logs();
         let admit = |log| self.begin_compacted_retention(log);

@@ -1,9 +1,10 @@
 //! Compacts what the dirty ratio misses, in logs with the rules `has_prompt_upkeep` and `measures_live_data`.
 //!
-//! - The active segment is never cleaned, and Kafka rolls only at an append. So the cleaner rolls a quiet log itself.
+//! - The active segment is never cleaned, and Kafka rolls only at an append. So the cleaner itself rolls a *quiet* log, which gets no
+//!   appends.
 //! - The dirty ratio counts the bytes of new records, not the bytes that they supersede. A few tombstones can leave a large log without
 //!   live data. So the cleaner sometimes *measures* a log with a dry run, and compacts it if that frees half.
-//! - A brief run ends before its pass does. So the close compacts a small log.
+//! - A program that runs only briefly exits before the cleaner has finished a pass. So closing the manager compacts the small logs.
 //!
 //! A measurement reads the whole log. It is therefore repeated only after enough new records to make a difference, or after a long time.
 
@@ -26,7 +27,8 @@ use crate::types::{Offset, TopicPartition};
 
 /// The most bytes per millisecond that measurements read from one log, on average.
 const BYTES_PER_MS_MAX: u64 = 4 << 10;
-/// As [`BYTES_PER_MS_MAX`], for a log with few new records. Its tombstones expire meanwhile, and held records are released.
+/// As `BYTES_PER_MS_MAX`, for a log with few new records. Such a log can still shrink, because its tombstones expire, and records that the
+/// cleaner could not touch become cleanable.
 const BYTES_PER_MS_WITH_FEW_RECORDS: u64 = 64;
 
 /// The close compacts a log of up to this size, which takes well under a second.
@@ -35,7 +37,8 @@ const BYTES_AT_CLOSE_MAX: u64 = 64 << 20;
 /// What the last pass or measurement has found in each log. Times are monotonic.
 pub(super) struct Measurements {
     by_log: BTreeMap<TopicPartition, Measurement>,
-    /// No log is measured before this time: at the start, so that a brief run reads nothing, and after a measurement that led to nothing.
+    /// No log is measured before this time. There is a pause after startup, so that a program that runs briefly reads nothing. There is
+    /// another after each measurement that does not lead to a compaction.
     paused_until_ms: i64,
 }
 
@@ -48,6 +51,7 @@ impl Measurements {
     }
 }
 
+/// What one pass or dry run has found in a log.
 #[derive(Clone, Copy)]
 struct Measurement {
     at_ms: i64,
@@ -75,7 +79,8 @@ impl Measurement {
     fn is_outdated(self, end: Offset, bytes: u64, now_ms: i64) -> bool {
         let waited_ms = u64::try_from(now_ms.saturating_sub(self.at_ms)).unwrap_or(0);
         let new_records = end.0.abs_diff(self.end.0);
-        // At least half of the log was live. If a fifth of that is deleted, more than a third still is.
+        // At the last measurement at least half of the log was live. Up to `harmless_records` new records supersede at most a fifth of
+        // that, which leaves more than a third live. More records call for an early measurement.
         if new_records > self.harmless_records {
             return waited_ms >= bytes / BYTES_PER_MS_MAX;
         }
@@ -108,6 +113,7 @@ impl Compaction {
             if !self.may_auto_compact(&log) {
                 continue;
             }
+            // On a full disk, the roll may use a part of the directory's reserve while this guard exists.
             let _borrowing = log.dir_health().space().borrow(Borrower::Compaction);
             match log.roll_if_overdue() {
                 Ok(is_rolled) => has_rolled |= is_rolled,
@@ -205,7 +211,8 @@ impl Compaction {
         let end = log.end_offset();
         let mut options = CleanOptions {
             first_dirty: self.dirs.cleaner_offset(log)?.min(last_closed),
-            // A stated `segment.bytes` decides when the log rolls.
+            // The cleaner rolls only a log whose segment size klog chooses. If `segment.bytes` is configured, that decides when the log
+            // rolls.
             roll: if log.config().rules.derives_roll_size {
                 Roll::First
             } else {
@@ -231,12 +238,12 @@ impl Compaction {
         }
         let mut measurement = Measurement::of(&found, self.context.clock().monotonic().0);
         // The dry run stops early at records that are held or too young. Those may become cleanable without a new record.
-        let reach = if options.roll == Roll::First {
+        let full_pass_end = if options.roll == Roll::First {
             Some(end)
         } else {
             active_base
         };
-        measurement.may_shrink |= Some(found.end) < reach;
+        measurement.may_shrink |= Some(found.end) < full_pass_end;
         measurement.end = end;
         self.record(log, measurement);
         Ok(false)

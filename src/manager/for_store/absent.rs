@@ -12,7 +12,7 @@ use crate::io::sync::Mutex;
 use crate::io::{Deadline, FileSystem, thread};
 use crate::types::TopicPartition;
 
-/// Many jobs fit into this time.
+/// How long a search stays valid. A busy queue commits many jobs in this time.
 const VALIDITY: Duration = Duration::from_micros(200);
 
 /// The searches that have recently found no file.
@@ -34,7 +34,8 @@ impl AbsentFiles {
         }
     }
 
-    /// Runs `remove`, after which the group has no file in the partition, unless an earlier run is still valid.
+    /// Ensures that the group has no file in the partition. Calls `remove`, which searches for the file and removes it, unless a recent
+    /// search is still valid.
     pub(in crate::manager) fn ensure(
         &self,
         partition: &TopicPartition,
@@ -44,12 +45,12 @@ impl AbsentFiles {
         let Some(searches) = &self.searches else {
             return remove();
         };
-        let holds = |search: &Search| {
+        let is_still_valid = |search: &Search| {
             search.partition == *partition
                 && search.group == group
                 && !search.valid_until.has_passed()
         };
-        if searches.lock().iter().any(holds) {
+        if searches.lock().iter().any(is_still_valid) {
             return Ok(());
         }
         let search = Search {

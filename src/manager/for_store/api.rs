@@ -129,7 +129,8 @@ impl Manager {
         self.groups.names_in(log)
     }
 
-    /// Whether a consumer of the log API has the group in this log, or was the last to have it.
+    /// Whether the group has a group file in this log. It has one if a consumer of the log API, in another process, is using the group or
+    /// was the last to use it.
     pub(crate) fn has_group_file(&self, log: &Log, group: &str) -> Result<bool> {
         let path = crate::log::group_files::path(&log.dir(), group);
         path.map_or(Ok(false), |path| crate::io::exists(&**self.disk(), &path))
@@ -137,6 +138,8 @@ impl Manager {
 
     /// The error for `group`, if it does not know that compaction has removed tombstones at or after its committed offset.
     pub(crate) fn missed_tombstones(&self, log: &Log, group: &str) -> Result<Option<Error>> {
+        // The first call works out from the group's last commit whether it knows of the latest removal. The second returns that removal
+        // unless the group does.
         self.groups.recall_tombstones(log, group);
         let Some(removed) = log.unchecked_removal(group) else {
             return Ok(None);
@@ -149,7 +152,8 @@ impl Manager {
         Ok(missed)
     }
 
-    /// Appends a commit and notes as one batch, and keeps the group's other notes. Returns the log that the caller must sync.
+    /// Appends `notes` and, if there is an `offset`, a commit as one batch. The group's other notes stay. Returns the partition of
+    /// `__consumer_offsets` that the caller must sync.
     pub(crate) fn commit_noted(
         &self,
         log: &Log,
@@ -160,7 +164,7 @@ impl Manager {
         let create = |partition: &TopicPartition, overrides: &TopicOverrides| {
             self.get_or_create_internal(partition, None, overrides)
         };
-        let store = || {
+        let commit = || {
             let (offsets, is_due) = self
                 .groups
                 .commit_noted(log, group, offset, notes, &create)?;
@@ -170,9 +174,10 @@ impl Manager {
             Ok(offsets)
         };
         let on_roll = self.reclaim.on_roll();
-        let offsets_log = on_roll.retrying_if_full(None, || self.essential(store))?;
-        // The state of jobs grows into space that was held for it, where settling writes may have left garbage meanwhile. That must be
-        // compacted while there still is headroom. The notes are stored, so a failure is left to the next write.
+        let offsets_log = on_roll.retrying_if_full(None, || self.essential(commit))?;
+        // Notes grow into space that was held for them, but other writes may have left garbage in that space meanwhile. The notes then take
+        // headroom that compaction needs. So free space now, while some headroom is left. The notes are already stored, so a failure is
+        // left to the next write.
         if self.space().lacks_upkeep_headroom() {
             let need = Need {
                 log: Some(log),
@@ -184,7 +189,7 @@ impl Manager {
         Ok(offsets_log)
     }
 
-    /// As [`Self::erase_key`], for any records. It removes them in the order of their offsets.
+    /// As [`Self::erase_key`], for the records that `is_erased` chooses. It removes them in the order of their offsets.
     pub(crate) fn erase_records(
         &self,
         log: &Arc<Log>,
@@ -231,7 +236,8 @@ impl Manager {
         self.reclaim.queues().count_records(log, offsets)
     }
 
-    /// Records that any offset of a log that is not a table may lack its record, as after the compaction of a queue.
+    /// Records that a log which is not a table may have offsets without a record, as after the compaction of a queue. Counts of records
+    /// look for such gaps only below the cleaner checkpoint, so this raises it to the log end.
     pub(crate) fn note_gaps(&self, log: &Log) -> Result<()> {
         log.roll_for_upkeep()?;
         self.dirs.store_cleaner_offset(log, log.end_offset())

@@ -8,6 +8,7 @@ use crate::format::timer;
 use crate::log::Log;
 use crate::types::Offset;
 
+/// A *keeper* is the reason why a log's records cannot be removed. These are the ones that only a store has.
 #[derive(Clone, Debug)]
 pub(in crate::manager) enum StoreKeeper {
     /// With the position and the name of its slowest group.
@@ -16,6 +17,7 @@ pub(in crate::manager) enum StoreKeeper {
     DeadLetters,
     /// The offset of a dead job that is not in a dead-letter queue yet, in a topic with a maximum age.
     DeadJob(Offset),
+    /// The topic holds messages that are to be sent later.
     Timers,
 }
 
@@ -47,7 +49,7 @@ impl StoreKeeper {
         }
     }
 
-    /// What keeps the records that compaction leaves, if they are not ordinary values.
+    /// What keeps the records that compaction leaves in a log. `None` for an ordinary table, where they are just the latest values.
     pub(in crate::manager) fn of_latest(log: &Log) -> Option<Self> {
         (&*log.partition().topic == timer::TOPIC).then_some(Self::Timers)
     }

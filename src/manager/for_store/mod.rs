@@ -9,6 +9,10 @@
 //! | `needed.rs`, `queues.rs` | Which records of a queue are unfinished, and the compaction that removes the others |
 //! | `keeper.rs` | Why the records of a store's topic stay when space is short |
 //! | `api.rs` | The methods of the manager that only a store calls |
+//!
+//! A store's *queue* is a topic whose records are *jobs*, which a group may *finish* in any order. A job that a group has given up is
+//! *dead*, and its copy in a *dead-letter queue* is its *letter*. A *table* is a compacted topic, and a *history* keeps its records after
+//! they are read. A group's *notes* are records beside its commits that hold the state of its jobs.
 
 pub(super) mod absent;
 mod api;

@@ -10,12 +10,13 @@ use crate::log::Log;
 use crate::manager::groups::{Groups, OffsetsState};
 use crate::types::Offset;
 
-/// The place of a group among the groups that need one record of a queue. The lowest is the closest to freeing the record.
+/// How close a group is to freeing one record of a queue by finishing it. That depends on the other groups that need the record. A lower
+/// value is closer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Standing {
     /// No other group needs it.
     Last,
-    /// `needing` of the `others` need it too, and none of those has more records left.
+    /// Of the `others` other groups, `needing` need it too. None of those has more records left than this group.
     Behind { needing: u64, others: u64 },
     /// Another group that needs it has more records left.
     Ahead,
@@ -48,12 +49,12 @@ impl Standings {
     }
 }
 
-/// What the groups in `klog.retention.groups` need. Power loss may still add to it.
+/// The records that any group in `klog.retention.groups` needs. The commits are not synced, so after power loss the groups may need more.
 pub(super) fn by_all(groups: &Groups, log: &Log) -> Result<Needed> {
     while_locked(groups, log, Ok)
 }
 
-/// As [`by_all`], but durably.
+/// As [`by_all`], but also syncs the groups' commits, so that power loss cannot make more records needed.
 pub(super) fn durably_by_all(groups: &Groups, log: &Log) -> Result<Needed> {
     let needed = by_all(groups, log)?;
     for group in &log.config().retention_groups {
@@ -117,7 +118,7 @@ pub(super) fn while_locked<T>(
     then(Needed::new(from.min(log.last_stable_offset()), offsets))
 }
 
-/// Adds the unfinished records that a group has read, and returns the offset from which it needs all.
+/// Adds to `offsets` the records that a group has read but not finished. Returns the offset from which it needs all records.
 fn add_unfinished(
     state: &mut OffsetsState,
     log: &Log,

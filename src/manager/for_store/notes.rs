@@ -94,7 +94,7 @@ impl Notes {
     }
 }
 
-/// Adds the records of `notes` to a batch.
+/// Adds the records of `notes` to a batch. `key` is a scratch buffer.
 pub(in crate::manager) fn encode(
     builder: &mut BatchBuilder,
     (group, partition): (&str, &TopicPartition),

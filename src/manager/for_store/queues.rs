@@ -2,13 +2,13 @@
 //!
 //! The cleaner checkpoint of a queue is at or above the end of every segment that has lost records in this way.
 //!
-//! 1. The commits and notes of the queue's groups yield the *needed* offsets. A group without whole notes needs all from its commit
-//!    on.
+//! 1. The commits and notes of the queue's groups yield the *needed* offsets. A group whose notes are incomplete needs all records
+//!    from its commit on.
 //! 2. Each segment with finished records after a needed one, or in its batch, is measured. The planner or the retention task chooses
 //!    one.
 //! 3. The commits are synced, and `klog.journal.used` and the cleaner checkpoint are written. Both announce the gaps to readers and
 //!    backups.
-//! 4. The segment is copied without the other records, together with small segments before it. Its last batch stays, if only empty.
+//! 4. The segment is copied without the other records, together with small segments before it. Its last batch stays, even if empty.
 //! 5. Under the lock of the committed offsets, the needed offsets are computed again. If they have not grown, the segments are
 //!    swapped.
 
@@ -41,9 +41,9 @@ const CHECK_SEGMENTS: usize = 2;
 pub(in crate::manager) struct Sparse {
     pub(in crate::manager) base: Offset,
     pub(in crate::manager) bytes: u64,
-    /// The bytes of the finished records from the batch of the queue's first unfinished record on. No split frees them.
+    /// The bytes of the finished records in and after the batch that holds the queue's first unfinished record. Only compaction frees them.
     pub(in crate::manager) finished: u64,
-    /// The bytes before that batch. They count only on a full disk, as a split frees them otherwise.
+    /// The bytes before that batch, which are all finished. Splitting the segment frees them too, so `gain` leaves them out.
     pub(in crate::manager) spent: u64,
     pub(in crate::manager) is_active: bool,
 }
@@ -54,6 +54,7 @@ impl Sparse {
         self.bytes.saturating_sub(self.finished + self.spent)
     }
 
+    /// The same segment, for a caller that wants `gain` to include the spent bytes.
     pub(in crate::manager) fn with_spent_as_finished(self) -> Self {
         Self {
             finished: self.finished + self.spent,
@@ -62,7 +63,7 @@ impl Sparse {
         }
     }
 
-    /// What its compaction frees. The active segment must be rolled for that.
+    /// What its compaction frees. The active segment must be rolled first, so the files of a new segment are subtracted.
     pub(in crate::manager) fn gain(&self) -> u64 {
         self.finished
             .saturating_sub(u64::from(self.is_active) * SEGMENT_OVERHEAD)
@@ -74,8 +75,11 @@ impl Sparse {
     }
 }
 
-/// Chooses the next segment: the first cheap one that frees at least half as much as the best, so that old records are removed first.
-/// Another is chosen only if all together free `worthwhile` bytes. Each segment comes with a `T` that identifies its log.
+/// Chooses the next segment to compact. Each segment comes with a `T` that identifies its log.
+///
+/// Cheap segments are preferred. Of those that free at least half as much as the best cheap one, the first is chosen, so that old records
+/// are removed first. If none is cheap, the one that frees the largest share of its size is chosen, but only if all together free
+/// `worthwhile` bytes.
 pub(in crate::manager) fn choose<T>(
     all: impl Iterator<Item = (T, Sparse)> + Clone,
     worthwhile: u64,
@@ -111,16 +115,18 @@ fn recall<T: Clone>(known: &Known<T>, segment: &Arc<Segment>) -> Option<T> {
     (then.as_ptr() == Arc::as_ptr(segment)).then(|| value.clone())
 }
 
+/// What is cached about one queue.
 #[derive(Default)]
 struct Memory {
     measured: Known<Measured>,
+    /// The number of records in each segment, for `count_records`.
     records: Known<u64>,
     /// When the background task last checked the queue, and how many segments remained.
     last_check: Option<(TimestampMs, usize)>,
 }
 
 pub(in crate::manager) struct Queues {
-    /// A leaf lock.
+    /// No other lock is taken while this one is held.
     memory: Mutex<BTreeMap<TopicPartition, Memory>>,
     context: Arc<Context>,
     dirs: Arc<Dirs>,
@@ -162,18 +168,19 @@ impl Queues {
         }
         let needed = needed::by_all(&self.groups, log)?;
         // No offset before this range is needed, and all after it are.
-        let sparse = needed.sparse();
+        let mixed = needed.sparse();
         let mut cleaner = QueueCleaner::new(log, &needed);
         let last_survey = self.with_memory(log, |memory| std::mem::take(&mut memory.measured));
         let mut known = Known::new();
         let mut found = Vec::new();
         for (segment, next) in with_limits(log.segments().as_slice(), Offset::MAX) {
             let base = segment.base_offset();
-            let offsets = base.max(sparse.start)..next.min(sparse.end);
+            let offsets = base.max(mixed.start)..next.min(mixed.end);
             let needed_count = needed.count(&offsets);
-            let has_gaps = needed_count < offsets.end - offsets.start;
-            let has_spent = base < sparse.start && sparse.start < next;
-            if !has_gaps && !has_spent {
+            let has_finished = needed_count < offsets.end - offsets.start;
+            // The segment holds the queue's first unfinished record, and earlier offsets too.
+            let has_spent = base < mixed.start && mixed.start < next;
+            if !has_finished && !has_spent {
                 continue;
             }
             let bytes = segment.size_bytes();
@@ -187,16 +194,17 @@ impl Queues {
                 if let Some(then) = &earlier {
                     return Ok((then.spent, then.finished));
                 }
-                if !has_gaps && head.is_none() {
+                // If no record after the first unfinished one is finished, only that record's batch (the head) has to be read.
+                if !has_finished && head.is_none() {
                     head = cleaner
                         .head_at(segment, bytes, offsets.start)?
                         .map(Arc::new);
                 }
-                if !has_gaps && let Some(head) = &head {
+                if !has_finished && let Some(head) = &head {
                     return Ok((head.position, head.bytes_before(offsets.start)));
                 }
                 let spent = segment.position_of(offsets.start, bytes)?.unwrap_or(0);
-                let finished = has_gaps.then(|| cleaner.measure(segment, bytes, &offsets));
+                let finished = has_finished.then(|| cleaner.measure(segment, bytes, &offsets));
                 Ok((spent, finished.transpose()?.unwrap_or(0)))
             };
             let (spent, finished) = match measure() {
@@ -268,7 +276,7 @@ impl Queues {
         rewritten.map_err(|e| log.dir_health().record_error(e))
     }
 
-    /// Steps 3 to 5 above. Returns whether the log has shrunk, and false if the segment is gone.
+    /// Steps 3 to 5 of this file's header. Returns whether the log has shrunk, and false if the segment is gone.
     fn rewrite(&self, log: &Log, chosen: Sparse) -> Result<bool> {
         if chosen.base == log.ends().0.segment_base {
             log.roll_for_upkeep()?;
@@ -281,15 +289,17 @@ impl Queues {
             return Ok(false);
         };
         let end = next.base_offset();
+        // The chosen segment, and the small ones before it that are merged with it.
         let run = &all[at - count_merged(&all[..at], chosen, end)..=at];
         let offsets = run[0].base_offset()..end;
         let needed = needed::durably_by_all(&self.groups, log)?;
-        // From now on a backup must take the queue and the committed offsets from one instant.
+        // Write `klog.journal.used`. It tells a backup to take the queue and the committed offsets from one instant.
         let dir = log.dir_health();
         log.essential(|| note_atomic_writes(self.context.fs(), dir.path()))?;
         if self.dirs.cleaner_offset(log)? < Some(end) {
             log.essential(|| self.dirs.store_cleaner_offset(log, end))?;
         }
+        // Step 5: runs `swap` only if no group has come to need a record that the copy lacks.
         let confirm = |swap: &mut dyn FnMut() -> Result<()>| {
             needed::while_locked(&self.groups, log, |now: Needed| {
                 if needed.includes(&now, &offsets) {
@@ -310,7 +320,8 @@ impl Queues {
         Ok(written < bytes)
     }
 
-    /// Keeps the finished records of each queue within twice the segment size, or within its unfinished ones.
+    /// The periodic task: runs `compact_cheap` on each queue that is due, so that finished records do not pile up. `logs` are all logs,
+    /// sorted by partition. Returns the first failure that is not transient.
     pub(in crate::manager) fn compact_in_background(&self, logs: &[Arc<Log>]) -> Result<()> {
         let is_listed = |partition: &TopicPartition| {
             logs.binary_search_by(|log| log.partition().cmp(partition))
@@ -363,6 +374,7 @@ impl Queues {
             let Some(work) = self.cleaning.begin(log.partition())? else {
                 break;
             };
+            // Complete a swap or a truncation that has failed halfway.
             log.resume()?;
             self.compact(log, &work, sparse)?;
         }
@@ -379,6 +391,7 @@ impl Queues {
         if !log.config().may_have_gaps() {
             return Ok(distance(offsets));
         }
+        // Only the segments below the cleaner checkpoint can have gaps.
         let compacted = self.dirs.cleaner_offset(log)?;
         let Some(compacted) = compacted.filter(|end| *end > offsets.start) else {
             return Ok(distance(offsets));
@@ -405,10 +418,10 @@ impl Queues {
     }
 }
 
-/// How many of the segments `before` the chosen one are merged with it.
+/// How many of the segments `before` the chosen one are merged with it. `end` is the offset at which the chosen one ends.
 ///
-/// Each is at most twice as large as what follows it in the result, so a record is copied only a few times. Together they take
-/// a quarter of what the compaction frees at most.
+/// Two rules limit the copying. A segment may be at most about twice as large as the data that follows it in the merged segment, so each
+/// record is copied only a few times. And all of them together may have about a quarter of the bytes that the compaction frees.
 fn count_merged(before: &[Arc<Segment>], chosen: Sparse, end: Offset) -> usize {
     let mut kept = chosen.kept();
     let mut allowance = chosen.finished / 4 + SEGMENT_OVERHEAD;

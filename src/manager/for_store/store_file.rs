@@ -40,7 +40,7 @@ pub(in crate::manager) struct StoreFiles {
 }
 
 impl StoreFiles {
-    /// Replaces the limit. A store that has no identity yet gets one, and so does one whose file is corrupt.
+    /// Replaces the size limit. Also gives the store a random identity, if it has none yet or its file is corrupt.
     pub(super) fn store_limit(
         &self,
         context: &Context,
@@ -56,7 +56,7 @@ impl StoreFiles {
         file.identity = Some(file.identity.map_or_else(Identity::random, Ok)?);
         let is_lowered = max_bytes.unwrap_or(u64::MAX) < file.max_bytes.unwrap_or(u64::MAX);
         if is_lowered && !registry.logs().is_empty() {
-            // `u64::MAX` stands until an owner has counted the files.
+            // The store's size is not known here. `u64::MAX` is a placeholder until an owner has counted the files.
             file.grace_bytes.get_or_insert(u64::MAX);
         }
         file.max_bytes = max_bytes;
@@ -91,9 +91,10 @@ impl StoreFiles {
         write_store_file(context, dir, file)
     }
 
-    /// Lists the topics of these `logs` as deleted, if `dir` is a store. Call it before the deletion.
+    /// Lists the topics of these `logs` as deleted in `klog.store`, if `dir` is a store. Call it before the deletion.
     ///
-    /// Deleting must work on a full disk, and whatever is wrong with that file. The topics are then not listed, and `klog push` asks its user.
+    /// Only a disk failure is returned, because a deletion must work on a full disk and with a corrupt file. After any other failure the
+    /// topics are not listed, and `klog push` has to ask its user about them.
     pub(in crate::manager) fn note_deleted_topics(
         &self,
         context: &Context,

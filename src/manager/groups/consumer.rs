@@ -44,6 +44,7 @@ pub(super) struct Consumer {
 #[derive(Default)]
 struct Claim {
     file: Option<LockedFile>,
+    /// Whether there was a commit before. The file is kept open only from the second commit on.
     has_committed: bool,
     /// The truncation counter of the cursor that was resumed last. Its position does not reflect later truncations.
     cursor: Option<SharedTruncations>,
@@ -106,13 +107,15 @@ impl Groups {
         self.check_consumer(log, group)?;
         let claim = consumer.claim(log, group);
         let claim = &mut *claim.lock();
+        // Start watching the partition directory now, which otherwise happens only after a few refreshes.
         log.watch_files(AsOf::LastCheck);
         for _ in 0..ATTEMPTS_MAX {
             log.catch_up_with_owner()?;
             let opened = self.with_file(consumer, claim, log, group, |file| {
                 let (truncations, cursor) = (log.truncation_count(), open());
-                // The position is valid only if its directory was there, and no other thread has refreshed a truncation since.
-                file.check_named()?;
+                // The position is valid only if the file is still at its path, so the log has not moved. And no other thread may have
+                // refreshed the log with a truncation meanwhile. `None` repeats the attempt.
+                file.check_still_at_path()?;
                 Ok(Some(cursor?).filter(|cursor| cursor.truncations() == truncations))
             })?;
             if let Some(mut cursor) = opened {
@@ -144,6 +147,7 @@ impl Groups {
         let Some((stored, identity)) =
             log.identify_seen(offset.unwrap_or(Offset::NONE), truncations)
         else {
+            // `identify_seen` returns `None` only for a log that is not read-only.
             return self.context.check_owned();
         };
         if let Some(offset) = offset
@@ -152,8 +156,9 @@ impl Groups {
             return Err(out_of_range(log, group, offset));
         }
         self.with_file(consumer, claim, log, group, |file| {
-            // The commit's time depends on the owner's latest removal of tombstones, which replaces a file.
-            if log.reports_removed_tombstones() && !file.is_unchanged(log.watch_files(AsOf::Now)) {
+            // The commit's time depends on the owner's latest removal of tombstones. The owner records a removal by replacing a file, so it
+            // is read again only if the directory has changed.
+            if log.reports_removed_tombstones() && !file.revalidate(log.watch_files(AsOf::Now)) {
                 log.read_removed_tombstones()?;
             }
             // This commit must take precedence over a Kafka client's, even if the broker's clock was ahead.
@@ -164,7 +169,8 @@ impl Groups {
             file.commit(stored, identity.clone(), time, durability)?;
             // If no directory entry has changed since the last commit, no move can have missed this one.
             let versions = log.watch_files(AsOf::Now);
-            if file.is_unchanged(versions) {
+            // True means that the file was kept open, and the directory has not changed since.
+            if file.revalidate(versions) {
                 return Ok(());
             }
             self.await_move(consumer, log, file)?;
@@ -174,9 +180,10 @@ impl Groups {
             {
                 file.keep_open(versions);
             }
-            file.check_named()
+            // If a move has taken the file away, this fails, and `with_file` repeats the commit in the new directory.
+            file.check_still_at_path()
         })?;
-        // Later offsets cannot come from a cursor that is closed.
+        // Forget a cursor that is closed, because later commits cannot come from it.
         claim.cursor.take_if(|cursor| cursor.is_cursor_closed());
         Ok(())
     }
@@ -216,6 +223,7 @@ impl Groups {
             group,
             "for a consumer that does not own the directory",
         )?;
+        // Runs a write that may take space from the log directory's reserve if the disk is full.
         let with_space = |write: &dyn Fn() -> Result<()>| {
             let root = dir.parent().unwrap_or(&dir);
             borrowing_reserve(fs, root, Some(&path), FILE_BYTES as u64, write).map_err(|e| match e.os_errno() {
@@ -231,6 +239,7 @@ impl Groups {
         let file = self.poll(LOCK_WAIT_MS, || LockedFile::lock(fs, &path))?;
         let file = file.ok_or_else(|| in_use(log, group, &path))?;
         with_space(&|| file.allocate())?;
+        // The owner briefly remembers that it has found no group file. Wait until it has to search again.
         self.absent_files.outlast_searches();
         // Until now, others could commit for the group. The directory may also hold another log of this name by now.
         let offsets: Vec<_> = self.store.lock().shards().map(|(log, _)| log).collect();

@@ -63,6 +63,7 @@ impl Files {
                 None => return Ok(None),
             }
         };
+        // At the first read, add the file to the used space of the log directory.
         let known = self.seen.get(log.partition());
         if known.is_none_or(|groups| !groups.contains_key(group)) {
             log.count_foreign_file(&path, FILE_BYTES as u64);
@@ -85,7 +86,8 @@ impl Files {
         Ok(seen.content.latest.clone())
     }
 
-    /// The position for the commit that was just read.
+    /// The position that `slot`, the commit that was just read, stands for in the log as it is now. `None` if the commit has deleted the
+    /// position.
     pub(super) fn position(
         &mut self,
         log: &Log,
@@ -94,6 +96,7 @@ impl Files {
         slot: &Slot,
     ) -> Result<Option<Offset>> {
         if slot.offset > log.end_offset() {
+            // The consumer may have read a batch whose append is still running, so that the log end offset does not include it yet.
             log.await_append();
         }
         let commit = Commit {
@@ -127,7 +130,7 @@ impl Files {
         }
     }
 
-    /// Reports no correction of the commit that was just read, because the program has asked for the truncation.
+    /// Suppresses the event about lowering the commit that was just read. The program has asked for the truncation, so it expects that.
     pub(super) fn expect_correction(&mut self, log: &Log, group: &str) {
         self.seen(log, group).is_reported = true;
     }

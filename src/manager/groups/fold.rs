@@ -32,7 +32,8 @@ impl Groups {
             return Ok(Vec::new());
         }
         self.context.essential(|| {
-            // Otherwise a running consumer would keep naming the lost writers, and none of its commits would count.
+            // A running consumer reads the log's writer history again only once the file is replaced. Until then its commits would refer to
+            // the corrupt history, and would be ignored.
             log.replace_corrupt_history()?;
             self.ensure_offsets_log(log, create)?;
             let _no_move = self.registry.block_swaps();
@@ -58,7 +59,8 @@ impl Groups {
         }
     }
 
-    /// Stores a lowered position in its file. A running consumer stores it itself, with its next commit.
+    /// If the position in a group's file had to be lowered to fit the log, writes the lower one to the file. Does nothing while a consumer
+    /// has the file locked: that one stores it with its next commit.
     fn store_correction(&self, state: &mut State, log: &Log, group: &str) -> Result<()> {
         if let Some((Some(position), slot)) = state.file_position(log, group)?
             && position < slot.offset
@@ -92,6 +94,7 @@ impl Groups {
         create: &impl CreateOffsets,
     ) -> Result<()> {
         let fs = self.context.disk();
+        // The loop repeats the search if the log has moved meanwhile.
         let find_file = || loop {
             // An offline log may have a file too.
             log.dir_health().check()?;
@@ -113,9 +116,11 @@ impl Groups {
         let Some(path) = find_file()? else {
             return Ok(());
         };
+        // Fails if a broken move makes the next startup use another copy of the log, which would undo this change.
         self.dirs.check_not_superseded(log)?;
         let file = LockedFile::lock(fs, &path)?.ok_or_else(|| in_use(log, group, &path))?;
         self.copy_position(&mut state, log, group)?;
+        // The position must be durable in the offsets log before the file loses it.
         state.shard_of(group)?.0.flush()?;
         file.clear()?;
         state.files().forget(log.partition());

@@ -1,7 +1,10 @@
 //! A group file whose lock this process holds. Only the holder writes the file.
 //!
-//! The file has two *slots*, each for one commit, and the one with the later sequence number is used. `Versions` are counters of the watch
-//! on the partition directory, which change when its entries do.
+//! The file has two *slots*, each for one commit, and the one with the later sequence number is used.
+//!
+//! A commit normally opens the file by its path, and afterwards checks that no move has taken it away. A busy consumer keeps the file open
+//! instead, and relies on a watch on the partition directory. The watch's `Versions` are counters that change whenever an entry of the
+//! directory does.
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
@@ -21,26 +24,26 @@ pub(super) struct LockedFile {
     path: PathBuf,
     identity: FileIdentity,
     _lock: Box<dyn FileLock>,
-    /// Present after a commit, while the directory is watched.
-    recent: RefCell<Option<Box<Recent>>>,
+    /// Present from `keep_open` until the directory changes or a commit fails.
+    kept_open: RefCell<Option<Box<KeptOpen>>>,
 }
 
 /// The most group files that the process keeps open for writing, in addition to their locks.
-const RECENT_MAX: usize = 16;
-static RECENT_COUNT: AtomicUsize = AtomicUsize::new(0);
+const KEPT_OPEN_MAX: usize = 16;
+static KEPT_OPEN_COUNT: AtomicUsize = AtomicUsize::new(0);
 
 /// An open file, which saves a commit the system calls that resolve a path.
-struct Recent {
+struct KeptOpen {
     file: Arc<dyn File>,
     /// The bytes that the last commit left in the file, and its sequence number.
     written: Option<([u8; FILE_BYTES], u64)>,
-    /// At these versions the file had its name, and no move was running.
+    /// The versions of the directory when the file was opened. It was then at its path, and no move was running.
     versions: Versions,
 }
 
-impl Drop for Recent {
+impl Drop for KeptOpen {
     fn drop(&mut self) {
-        RECENT_COUNT.fetch_sub(1, Ordering::SeqCst);
+        KEPT_OPEN_COUNT.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -56,7 +59,7 @@ impl LockedFile {
             path: path.to_owned(),
             identity,
             _lock: lock,
-            recent: RefCell::default(),
+            kept_open: RefCell::default(),
         }))
     }
 
@@ -65,7 +68,7 @@ impl LockedFile {
     }
 
     /// Fails with an error that [`Error::is_not_found`] if a move, a deletion or a restore has removed or replaced the file.
-    pub(super) fn check_named(&self) -> Result<()> {
+    pub(super) fn check_still_at_path(&self) -> Result<()> {
         if self.fs.stat(&self.path)?.identity == self.identity {
             return Ok(());
         }
@@ -73,10 +76,10 @@ impl LockedFile {
         Err(Error::from_io("find the locked file", &self.path, &error))
     }
 
-    /// Opened for each use, so that a consumer of many partitions holds only one descriptor for each.
+    /// Opens the locked file. It is normally opened for each use, so that a consumer of many partitions holds only one descriptor for each.
     fn open(&self) -> Result<Arc<dyn File>> {
         let file = self.fs.open(&self.path, OpenMode::ReadWrite)?;
-        self.check_named().map(|()| file)
+        self.check_still_at_path().map(|()| file)
     }
 
     /// Gives both slots their disk space, and makes the directory entry durable.
@@ -98,13 +101,14 @@ impl LockedFile {
         time: TimestampMs,
         durability: WriteDurability,
     ) -> Result<()> {
-        let mut recent = self.recent.take();
-        let file = recent
+        let mut kept_open = self.kept_open.take();
+        let file = kept_open
             .as_ref()
-            .map_or_else(|| self.open(), |recent| Ok(Arc::clone(&recent.file)))?;
+            .map_or_else(|| self.open(), |kept_open| Ok(Arc::clone(&kept_open.file)))?;
         let mut bytes = [0; FILE_BYTES];
         file.read_at(&mut bytes, 0)?;
-        let last_sequence = match recent.as_ref().and_then(|recent| recent.written.as_ref()) {
+        // The file need not be parsed if it still has the bytes that the last commit left.
+        let last_sequence = match kept_open.as_ref().and_then(|kept| kept.written.as_ref()) {
             Some((written, sequence)) if *written == bytes => Some(*sequence),
             _ => group_file::parse(&bytes)
                 .map_err(|e| e.context(self.path.display()).in_file(&self.path))?
@@ -118,6 +122,8 @@ impl LockedFile {
             time,
             identity,
         };
+        // Sequence 0 means that neither slot has a valid commit. Both are then written, which also repairs a corrupt one. Any later commit
+        // overwrites only the older slot.
         let content = if sequence > 0 {
             slot.write()
         } else {
@@ -127,29 +133,34 @@ impl LockedFile {
         if durability == WriteDurability::Synced {
             file.sync()?;
         }
-        if let Some(recent) = &mut recent {
+        if let Some(kept_open) = &mut kept_open {
             bytes[to_usize(slot.position())..][..content.len()].copy_from_slice(&content);
-            recent.written = Some((bytes, sequence));
+            kept_open.written = Some((bytes, sequence));
         }
-        self.recent.replace(recent);
+        self.kept_open.replace(kept_open);
         Ok(())
     }
 
-    /// Whether the directory is unchanged since [`Self::keep_open`], whose effect ends otherwise.
-    pub(super) fn is_unchanged(&self, now: Option<Versions>) -> bool {
-        let mut recent = self.recent.borrow_mut();
-        recent.take_if(|recent| now.is_none_or(|now| !now.has_entries_of(&recent.versions)));
-        recent.is_some()
+    /// Returns true if the file is kept open, and the directory has not changed since `keep_open`. Otherwise closes the file, and returns
+    /// false. `current` has the directory's present versions, or is `None` if it is not watched.
+    pub(super) fn revalidate(&self, current: Option<Versions>) -> bool {
+        let mut kept_open = self.kept_open.borrow_mut();
+        kept_open.take_if(|kept| current.is_none_or(|it| !it.has_entries_of(&kept.versions)));
+        kept_open.is_some()
     }
 
-    /// Keeps the file open for the next commits, if it has its name and no move can start without changing these `versions`.
+    /// Keeps the file open for the next commits, if it is still at its path and the directory has no `MOVE_LOCK` file. `versions` must have
+    /// been read before this call.
+    ///
+    /// A move creates `MOVE_LOCK` before it copies the group files. That changes the versions, and so does removing or replacing this file.
+    /// While they are unchanged, no move can therefore have missed a commit to the open file.
     pub(super) fn keep_open(&self, versions: Versions) {
-        if RECENT_COUNT.load(Ordering::SeqCst) < RECENT_MAX
+        if KEPT_OPEN_COUNT.load(Ordering::SeqCst) < KEPT_OPEN_MAX
             && matches!(exists(&*self.fs, &self.dir().join(MOVE_LOCK)), Ok(false))
             && let Ok(file) = self.open()
         {
-            RECENT_COUNT.fetch_add(1, Ordering::SeqCst);
-            self.recent.replace(Some(Box::new(Recent {
+            KEPT_OPEN_COUNT.fetch_add(1, Ordering::SeqCst);
+            self.kept_open.replace(Some(Box::new(KeptOpen {
                 file,
                 written: None,
                 versions,

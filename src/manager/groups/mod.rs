@@ -4,8 +4,8 @@
 //! before the first append to a loaded log and before a truncation, and they are deleted before a log is created.
 //! Opening a directory neither reads nor writes them.
 //!
-//! A restore, a forced copy or a lost commit bypasses that order. So each commit also names its records, and every use of
-//! a position checks them against the log (`position`).
+//! A restore, a forced copy or a lost commit bypasses that order. So each commit also *names its records*: it stores the log's identity.
+//! Every use of a position checks that against the log (`position`). To *rewind* positions is to lower them durably.
 //!
 //! A consumer in another process commits to a *group file* in the partition directory instead (`consumer`). Every manager reads
 //! these files (`files`), and the owner copies them into `__consumer_offsets` (`fold`). The owner commits to them too while
@@ -97,7 +97,7 @@ fn is_offsets(partition: &TopicPartition) -> bool {
     &*partition.topic == OFFSETS_TOPIC
 }
 
-/// Creates the offsets log.
+/// A function that creates an offsets log with the given overrides, or returns the existing one.
 pub(super) trait CreateOffsets:
     Fn(&TopicPartition, &TopicOverrides) -> Result<Arc<Log>>
 {
@@ -130,6 +130,7 @@ impl Groups {
         }
     }
 
+    /// The group's position in `log`, or `None` if it has none. A commit in a group file takes precedence over the offsets log.
     pub(super) fn committed_offset(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
         self.check_consumer(log, group)?;
         let mut state = self.store.lock();
@@ -138,6 +139,8 @@ impl Groups {
         }
         // An offline log may have a file, whose commit would take precedence.
         log.dir_health().check()?;
+        // Fail if the offsets log may be in an offline directory. That does not matter for a log that was created during the outage,
+        // because the offsets log has no position in it.
         if !state.is_created_without_offsets(log.partition()) {
             self.check_offsets_found(&state)?;
         }
@@ -263,12 +266,14 @@ impl Groups {
         self.context.check_owned()?;
         check_range(log, group, offset)?;
         if let (Some(offset), WriteDurability::Synced) = (offset, durability) {
+            // A durable commit must not be beyond the durable end of the log.
             log.flush_appended(offset)?;
         }
         if self.lacks_online_shard(group) {
             self.commit_to_file(log, group, offset, durability)?;
             return Ok(None);
         }
+        // A group file would hide this commit, so its position is moved to the offsets log first.
         self.take_over(log, group, &create)?;
         if offset.is_none() && !self.has_offsets_log() {
             return Ok(None);
@@ -297,6 +302,7 @@ impl Groups {
         self.store.durable_position(log, group).map(drop)
     }
 
+    /// The group's position and its notes.
     pub(super) fn noted(&self, log: &Log, group: &str) -> Result<Noted> {
         self.check_consumer(log, group)?;
         self.store.lock().noted(log, group)
@@ -321,9 +327,11 @@ impl Groups {
             if !(Offset::ZERO..=log.end_offset()).contains(&offset) {
                 return Err(out_of_range(log, group, offset));
             }
+            // As in `commit`, remove a group file that would hide the commit. The search for one is skipped if another has just found none.
             self.absent_files.ensure(log.partition(), group, || {
                 self.take_over(log, group, create)
             })?;
+            // The commit must not hide from the group that it has missed tombstones.
             self.recall_tombstones(log, group);
         }
         self.ensure_offsets_log(log, create)?;
@@ -352,7 +360,7 @@ impl Groups {
         create(&TopicPartition::new(OFFSETS_TOPIC, 0), &overrides)?.flush()
     }
 
-    /// Appends a commit without syncing it. Returns its offsets log.
+    /// Appends a commit, or deletes the position for `None`, without syncing. Returns the offsets log.
     fn write(
         &self,
         state: &mut State,
@@ -365,7 +373,8 @@ impl Groups {
             && self.dirs.all().len() > 1
             && offsets.dir().parent() != log.dir().parent()
         {
-            // That directory may be offline after a power cut, when a position beyond the log end would have to be lowered.
+            // The offsets log is in another directory, which may be offline after power loss. A position beyond the log end could then not
+            // be lowered. So the consumed records are made durable before the commit.
             log.flush_appended(offset)?;
         }
         let mut consumed = ConsumedLog::new(log);
@@ -414,7 +423,7 @@ impl Groups {
         }
     }
 
-    /// Connects a log that is about to be served.
+    /// Connects a log that is about to be served. An offsets log becomes a shard. Any other log gets access to the positions of its groups.
     pub(super) fn link(&self, log: &Arc<Log>) {
         if is_offsets(log.partition()) {
             self.store.add(log);

@@ -27,7 +27,7 @@ impl Groups {
             .offline_dir_for(&TopicPartition::new(OFFSETS_TOPIC, 0), History::Internal)
     }
 
-    /// Whether an offline directory keeps the group's commits from the offsets log.
+    /// Whether the group cannot commit to its offsets log, because that is, or may be, in an offline directory.
     pub(super) fn lacks_online_shard(&self, group: &str) -> bool {
         if self.dirs.are_all_online() {
             return false;
@@ -51,7 +51,8 @@ impl Groups {
         })
     }
 
-    /// Fails if an offline directory would make a list of all positions incomplete, because there is no offsets log that copies them.
+    /// Fails if a list of all positions could be incomplete: an offline directory may hold a partition of the offsets topic, or group files
+    /// that no offsets log has a copy of.
     pub(super) fn check_can_list(&self) -> Result<()> {
         let state = self.store.lock();
         state.check_partitions_known()?;
@@ -70,6 +71,7 @@ impl Groups {
         let Some(Err(error)) = unloaded.map(|dir| dir.health().check()) else {
             return;
         };
+        // Whether an offsets log was not created by klog, which creates only partition 0, and gives it a log id.
         let is_foreign = |log: &Log| {
             log.partition().partition > 0
                 || matches!(stored_log_id(self.context.fs(), &log.dir()), Ok(None))
@@ -96,6 +98,7 @@ impl Groups {
         check_range(log, group, offset)?;
         let health = log.dir_health();
         health.check()?;
+        // Fails if a broken move makes the next startup use another copy of the log, which would lose this commit.
         self.dirs.check_not_superseded(log)?;
         let offset = offset.unwrap_or(Offset::NONE);
         let committed = self.write_file(&mut state, log, group, offset, durability);

@@ -56,8 +56,11 @@ impl<'l> ConsumedLog<'l> {
         Ok(now.is_some_and(|now| slot.identity.has_lost_writer(now, slot.offset)))
     }
 
-    /// The position of a group, including a correction that the next append will store, or `None` if the commit is negative or for another
-    /// topic id. Reports a correction once. Unless `is_only_copy`, other replicas exist, and the position may be valid beyond the log end.
+    /// The position that the commit in `entry` stands for. It is lower than the committed offset if the log's records were removed or
+    /// replaced since. Such a *correction* is reported once, and the next append to the log stores it. Returns `None` if the commit is
+    /// negative, or is for another topic id.
+    ///
+    /// `is_only_copy` says that the log has no other replicas. Only then is the position limited to the log end offset.
     pub(super) fn position(
         &mut self,
         group: &str,
@@ -69,27 +72,28 @@ impl<'l> ConsumedLog<'l> {
         if committed < Offset::ZERO || ids.is_some_and(|(stored, own)| stored != own) {
             return Ok(None);
         }
+        // The offset below which the records are still those that the group has read. `None` if the commit is not for this log.
         let mut valid = Some(committed);
         if let Metadata::Identity(at_commit) = &entry.commit.metadata
             && let Some(now) = self.identity()?
         {
             valid = at_commit.valid_below(now, committed);
         }
-        let fitting = valid.unwrap_or(log.start_offset().min(committed));
+        let by_identity = valid.unwrap_or(log.start_offset().min(committed));
         let position = if is_only_copy {
-            fitting.min(log.end_offset())
+            by_identity.min(log.end_offset())
         } else {
-            fitting
+            by_identity
         };
-        // The commits of a read-only manager may be newer than its last refresh of the log.
+        // In a read-only manager, a commit beyond the log end needs no report: it may just be newer than the last refresh of the log.
         let is_corrected =
-            fitting < committed || position < committed && !log.has_read_only_manager();
+            by_identity < committed || position < committed && !log.has_read_only_manager();
         if is_corrected && !entry.is_reported.replace(true) {
             let why = match valid {
                 None => {
                     "it was committed for another log of this name, or long after the restored backup"
                 }
-                Some(_) if position < fitting => "the log has lost the records from there on",
+                Some(_) if position < by_identity => "the log has lost the records from there on",
                 Some(_) => "the records from there on were removed or replaced after the commit",
             };
             let text = format!(

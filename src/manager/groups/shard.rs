@@ -29,17 +29,20 @@ const COMMIT_BYTES: usize = 76;
 /// As [`COMMIT_BYTES`], for a note, which usually shares its batch.
 const NOTE_BYTES: usize = 32;
 
-/// Each atomic write is replayed. Its commit and notes are usually within these bounds, and need no larger buffer.
+/// The commit of each atomic write reaches the table by a replay. With its notes it usually has at most this many records and bytes, so
+/// such a short replay uses a small read buffer.
 const WRITE_RECORDS: i64 = 8;
 const WRITE_BYTES: usize = 1000;
 
 /// A larger batch may exceed `max.message.bytes`.
 const LARGE_BATCH_BYTES: usize = 512 << 10;
 
-/// A log with more segments, of this size on average at most, was rolled by time. Compaction merges them.
+/// A log with more than this many segments, which have at most `SMALL_SEGMENT_BYTES` on average, was rolled by time. It is compacted to
+/// merge them.
 const SMALL_SEGMENTS_MAX: usize = 8;
 const SMALL_SEGMENT_BYTES: u64 = 1 << 20;
 
+/// The latest commit of a group in one partition.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) commit: Commit,
@@ -73,7 +76,7 @@ pub(super) type Table = BTreeMap<TopicPartition, BTreeMap<String, Entry>>;
 pub(super) struct Shard {
     /// The log and its truncation count, to notice when the table must be rebuilt.
     source: (Weak<Log>, u64),
-    /// Where the replay continues.
+    /// The offset in the offsets log at which the replay continues.
     next: i64,
     table: Table,
     notes: Notes,
@@ -81,7 +84,8 @@ pub(super) struct Shard {
     identities: HashSet<Arc<CommitIdentity>>,
     /// The commits of open transactions.
     pending: HashMap<ProducerId, Table>,
-    /// The last corruption and the offset after it. It may hide a commit that replaced any earlier entry.
+    /// The offset after the last corruption that the replay has met, and its error. The corrupt records may hide a commit that replaced any
+    /// earlier entry.
     corruption: Option<(Offset, Error)>,
     /// Whether klog has written to this log, which proves that it is not a replica.
     is_local: bool,
@@ -110,7 +114,8 @@ impl Shard {
         &self.table
     }
 
-    /// Whether klog corrects the positions in this partition. In a replica they may be valid beyond the local log end.
+    /// Whether this offsets log has no replicas on other brokers. Only then does klog correct its positions: in a cluster they may be valid
+    /// beyond the local log end. `broker` is what a broker's metadata says about the offsets topic, if there is any.
     pub(super) fn is_only_copy(&self, broker: Option<BrokerOffsets>) -> bool {
         broker.map_or(self.is_local, |broker| !broker.is_shared)
     }
@@ -125,8 +130,11 @@ impl Shard {
         }
     }
 
-    /// Returns the log if this manager has written to it and it should be compacted now. If so, resets its obsolete bytes. `least` is the
-    /// minimum of obsolete bytes.
+    /// Returns the offsets log if the caller should compact it now, and then resets its obsolete bytes. This manager must have written to
+    /// it, and one of these must hold:
+    ///
+    /// - At least `least` bytes, and a third of the log, are obsolete.
+    /// - It has many small segments. That is checked only once.
     pub(super) fn take_due(&mut self, least: u64, log: &Arc<Log>) -> Option<Arc<Log>> {
         if !self.is_written {
             return None;
@@ -144,8 +152,10 @@ impl Shard {
         is_due.then(|| Arc::clone(log))
     }
 
-    /// Durably corrects a partition's positions and lowers them to a limit, or deletes them for `None`. `log` is the offsets log, and
-    /// `limit` holds the consumed log and the highest position that may remain.
+    /// Durably lowers or deletes the positions of all groups in `partition`. `log` is the offsets log.
+    ///
+    /// `limit` holds the consumed log and the highest position that may remain. Positions whose records were replaced are lowered too. If
+    /// `limit` is `None`, the positions are deleted.
     pub(super) fn rewind(
         &mut self,
         log: &Arc<Log>,
@@ -170,13 +180,15 @@ impl Shard {
             let mut change = Change::Delete;
             let mut notes = self.notes.tombstones(partition, &group);
             if let (Some((consumed, _)), Some(offset)) = (&mut limit, offset) {
-                // An active member has started from the corrected position already.
+                // `notes` lists the notes to delete. A lowered position keeps three: `MARKS` (what an operator has done), `MEMBERSHIP` (who
+                // consumes), and `ACTIVE`, because the active member has already started from the corrected position.
                 notes.retain(|(number, _)| ![ACTIVE, MARKS, MEMBERSHIP].contains(number));
                 change = self.change_to(consumed, &group, offset)?;
             }
             self.append(log, partition, &group, change, &notes)?;
         }
-        // The active member of a store's group may have read beyond a truncation, so it must start again from its commits.
+        // Records are about to be truncated. The active member of a store's group may have read them, so delete its `ACTIVE` note. It then
+        // starts again from its commits.
         if limit.is_some_and(|(consumed, limit)| limit < consumed.end_offset()) {
             let note = (ACTIVE, None);
             let groups = self
@@ -205,13 +217,14 @@ impl Shard {
     pub(super) fn catch_up(&mut self, log: &Arc<Log>) -> Result<()> {
         // A read-only log ends at corruption, which may hide any later commit.
         log.published().check_not_blocked()?;
-        let is_same =
+        let is_same_source =
             self.source.0.as_ptr() == Arc::as_ptr(log) && self.source.1 == log.truncation_count();
-        if is_same && self.next >= log.end_offset().0 {
+        if is_same_source && self.next >= log.end_offset().0 {
             return Ok(());
         }
-        // Below the active segment, compaction may have removed a tombstone that was not replayed.
-        if !is_same || self.next < log.ends().0.segment_base.max(log.start_offset()).0 {
+        // Rebuild the table if the log was replaced or truncated. Also do so if the replay has not reached the active segment, because
+        // compaction may have removed a tombstone that it has not seen.
+        if !is_same_source || self.next < log.ends().0.segment_base.max(log.start_offset()).0 {
             *self = Self {
                 source: (Arc::downgrade(log), log.truncation_count()),
                 next: log.start_offset().0,
@@ -274,8 +287,10 @@ impl Shard {
                 groups.or_default().insert(group, Entry::new(commit, at));
             }
             mut commit => {
+                // Whether klog wrote this record.
                 let is_local = record.headers.eq([LOCAL]);
-                // A Kafka client may commit another offset with the metadata that it has fetched.
+                // Trust the identity in the metadata only in klog's own records. A Kafka client may commit another offset with the metadata
+                // that it has fetched.
                 if is_local
                     && let Some(commit) = &mut commit
                     && let Some(identity) = CommitIdentity::parse(commit.metadata.text())
@@ -331,6 +346,7 @@ impl Shard {
         {
             self.identities.remove(&**replaced);
         }
+        // The position is lowered or deleted (`None` is less than any offset).
         if commit.as_ref().map(|commit| commit.offset) < before {
             self.rewound_upto = self.rewound_upto.max(at.saturating_next().0);
         }
@@ -437,7 +453,8 @@ impl Shard {
         } else {
             log.append_records(&mut self.builder, time, AppendContext::new(&options))?
         };
-        // Otherwise the program has appended to the log itself, and the next replay finds both.
+        // Apply the batch to the table directly, if it follows the replayed records. Otherwise the program has appended to the log itself,
+        // and the next replay finds both.
         if done.first_offset.0 == self.next {
             if has_commit_record {
                 let has_replaced = self.set(partition, group, commit, done.first_offset);

@@ -1,4 +1,5 @@
-//! The positions in all partitions of `__consumer_offsets`, which are replayed at first use.
+//! The positions in all partitions of `__consumer_offsets`, which are replayed at first use. A position in such a partition is called
+//! *logged*, as opposed to one in a group file.
 //!
 //! The store is locked after the manager's locks and before those of a log.
 
@@ -31,8 +32,10 @@ pub(super) struct Store {
 }
 
 pub(in crate::manager) struct State {
+    /// What a broker's metadata says about the offsets topic. `None` without such metadata.
     broker: Option<BrokerOffsets>,
     failed: BTreeMap<i32, FailedShard>,
+    /// The offsets logs and their shards, by partition number.
     shards: BTreeMap<i32, (Weak<Log>, Shard)>,
     /// The partition count that was inferred without metadata.
     inferred: Option<i32>,
@@ -219,7 +222,8 @@ impl State {
         all.filter_map(|(log, shard)| Some((log.upgrade().filter(|log| !log.is_deleted())?, shard)))
     }
 
-    /// The partition count. Without metadata, every stored group must confirm it.
+    /// The partition count of the offsets topic. Without a broker's metadata, it is taken to be the number of partitions that were found.
+    /// That fails unless every stored group is in the partition that this count assigns to it.
     fn partitions(&mut self) -> Result<i32> {
         let known = self.broker.map(|broker| broker.partitions);
         if let Some(count) = known.or(self.inferred) {
@@ -246,7 +250,7 @@ impl State {
         Ok(count)
     }
 
-    /// The up-to-date partition that stores a group.
+    /// The offsets log that stores a group, and its shard, with all records replayed.
     pub(super) fn shard_of(&mut self, group: &str) -> Result<(Arc<Log>, &mut Shard)> {
         let number = partition_for_group(group, self.partitions()?);
         let place = || format!("group {group} is stored in {OFFSETS_TOPIC}-{number}");
@@ -272,7 +276,8 @@ impl State {
         }
     }
 
-    /// The group's position and its notes. The head note is left out unless the position is exactly that of the commit in the offsets log.
+    /// The group's position and its notes. The *head* note, which says how far the group has read, belongs to one commit in the offsets
+    /// log. It is left out unless the position is exactly that commit's.
     pub(in crate::manager) fn noted(&mut self, log: &Log, group: &str) -> Result<Noted> {
         let position = self.position(log, group)?;
         if self.is_empty() {
@@ -304,8 +309,10 @@ impl State {
         })
     }
 
-    /// The position in a group's file and its commit, or `None` if `__consumer_offsets` decides. The position is `None` if the commit has
-    /// deleted it.
+    /// The position in a group's file, and the commit that it comes from.
+    ///
+    /// The outer `None` means that `__consumer_offsets` decides: the file has no commit, or a Kafka client has committed later. The inner
+    /// `None` means that the file's commit has deleted the position.
     pub(super) fn file_position(
         &mut self,
         log: &Log,
@@ -328,10 +335,12 @@ impl State {
         if !consumed.has_lost_writer(slot)? {
             return Ok(Some(position));
         }
-        // A truncation cannot change the file of a running consumer, so only the writer history would show it. It does lower the
-        // copy in `__consumer_offsets`. Falling back to that copy repeats records instead of skipping them.
+        // The log's writer history is corrupt, so a truncation since the commit cannot be ruled out: it cannot change the file of a running
+        // consumer. A truncation does lower the copy in `__consumer_offsets`, though. So fall back to that copy, which repeats records
+        // instead of skipping them.
         let copy = self.logged_position(log, group).ok().flatten();
-        // Retention has followed the file, and may have passed the copy. A reset policy must not apply because of that.
+        // Retention obeys the position in the file, so it may have deleted the records at the copy. Stay within the log, or the group's
+        // `OffsetReset` would apply.
         let safe = copy
             .unwrap_or_default()
             .max(log.start_offset())
@@ -355,7 +364,8 @@ impl State {
         Ok(entry.map(|entry| entry.commit.time))
     }
 
-    /// The time of a group's entry, if its writer knows nothing of group files. An unreadable offsets log has no entry.
+    /// The time of the group's commit in `__consumer_offsets`, if a Kafka client or another writer that knows nothing of group files wrote
+    /// it. Such a commit has plain text as its metadata. `None` for any other commit, or if the offsets log cannot be read.
     pub(super) fn foreign_commit_time(&mut self, log: &Log, group: &str) -> Option<TimestampMs> {
         if self.is_empty() {
             return None;
@@ -369,7 +379,8 @@ impl State {
         matches!(commit.metadata, Metadata::Text(_)).then_some(commit.time)
     }
 
-    /// Whether `__consumer_offsets` has what a commit of `position` would write.
+    /// Whether `__consumer_offsets` already has what a commit of `position` would write: the same offset and identity, or no entry for
+    /// `None`.
     pub(super) fn has_logged(
         &mut self,
         log: &Log,
@@ -421,7 +432,8 @@ impl State {
         files: &[(&Log, String)],
     ) -> Result<Vec<GroupOffset>> {
         let broker = self.broker;
-        // A broker ignores the records of a group in any other partition.
+        // Whether the partition `number` of the offsets topic may hold the positions of `group`. A broker ignores the records of a group in
+        // any other partition than the group's own.
         let may_store = |number, group: Option<&str>| {
             broker.zip(group).is_none_or(|(broker, group)| {
                 partition_for_group(group, broker.partitions) == number
@@ -485,7 +497,8 @@ impl State {
         Ok(found)
     }
 
-    /// Durably corrects a partition's positions and lowers them to a limit, or deletes them for `None`.
+    /// Durably lowers or deletes the positions of all groups in `partition`. `limit` holds the consumed log and the highest position that
+    /// may remain. If it is `None`, the positions are deleted.
     pub(super) fn rewind(
         &mut self,
         partition: &TopicPartition,
@@ -496,7 +509,7 @@ impl State {
                 "cannot check the positions of {partition} in {OFFSETS_TOPIC}"
             ))
         };
-        // The positions in an offline or failed offsets log stay. Their commits name their records, so each use corrects them.
+        // In a cluster, klog does not change the offsets topic.
         if self.is_shared() {
             return Ok(());
         }
@@ -508,6 +521,7 @@ impl State {
             }
             log.essential(|| shard.rewind(&log, partition, limit))
         };
+        // The positions in an offline or failed offsets log stay. Their commits name their records, so each use corrects them.
         let mut online = self.shards().filter(|(offsets, _)| offsets.is_online());
         online.try_for_each(rewind).map_err(explain)
     }

@@ -1,4 +1,8 @@
-//! Compares the commits of groups with the removals of tombstones. `log/api/tombstones.rs` has the rule.
+//! Finds out whether a group has missed a tombstone, because compaction removed it before the group read it. Such a group could keep the
+//! deleted value for ever, so it gets an error once.
+//!
+//! A *removal* records the last offset of the removed tombstones, and a time. A group knows of the removal if its commit has a later time.
+//! `src/log/api/tombstones.rs` has the whole rule.
 
 use super::Groups;
 use crate::error::{Error, Result};

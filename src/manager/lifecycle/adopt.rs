@@ -16,8 +16,8 @@ use crate::manager::Role;
 use crate::manager::dirs::{LogDir, delete_path, load_options, remove_tree};
 use crate::types::{LeaderEpoch, Offset, TopicPartition};
 
-/// The leader epoch of the adopted records, which is never later than the broker's own. The directory does not reveal the
-/// broker's epoch, because an epoch without a record does not survive a load.
+/// The leader epoch of the adopted records. It must not be later than the broker's epoch, which cannot be read from the empty log: an epoch
+/// without a record does not survive a load. So the lowest one is used.
 const EPOCH: LeaderEpoch = LeaderEpoch(0);
 
 /// A log that was taken over.
@@ -75,9 +75,10 @@ impl Lifecycle {
         })
     }
 
-    /// Creates the copy, and checks that it loads.
+    /// Closes `source`, copies it to the new directory `copy` in `dir`, and checks that the copy loads with the same offsets.
     fn copy_into(&self, dir: &LogDir, copy: &Path, source: &Log, topic_id: Uuid) -> Result<()> {
-        let (fs, metadata) = (self.context.fs(), partition_metadata::write(topic_id));
+        let fs = self.context.fs();
+        let metadata = partition_metadata::write(topic_id);
         fs.create_dir(copy)?;
         source.close_and_copy(fs, copy, EPOCH)?;
         replace_file(fs, &copy.join(partition_metadata::FILE), &metadata)?;
@@ -108,15 +109,16 @@ impl Lifecycle {
                 "cannot replace the log {partition}: records were appended to it meanwhile"
             )));
         }
-        let failed = |e| {
+        let record_error = |e| {
             dir.record_error(e)
                 .context(format_args!("adopt {partition}"))
         };
-        // Atomic where possible. Otherwise a crash between the two renames leaves the broker to re-create the partition.
-        if fs.exchange(copy, &place).map_err(failed)? {
+        // Exchange the two directories atomically if the file system can. The old log is then at `copy`. Otherwise two renames are needed,
+        // and after a crash between them the broker has to re-create the partition.
+        if fs.exchange(copy, &place).map_err(record_error)? {
             removed = copy.to_path_buf();
         } else {
-            fs.rename(&place, &removed).map_err(failed)?;
+            fs.rename(&place, &removed).map_err(record_error)?;
         }
         if removed != copy
             && let Err(e) = fs.rename(copy, &place)
@@ -126,20 +128,21 @@ impl Lifecycle {
                 frozen.mark_deleted();
                 update.remove(old);
             }
-            return Err(failed(e));
+            return Err(record_error(e));
         }
         frozen.mark_deleted();
         drop(frozen);
         update.remove(old);
-        let loaded = dir.sync().map_err(failed).and_then(|()| {
+        let loaded = dir.sync().map_err(record_error).and_then(|()| {
             // The old log was empty. If this fails, the next startup removes it.
             let _ = remove_tree(fs, &removed);
             let log = self.load_adopted(dir.place(partition, &place), start)?;
+            // This registers the partition's stored configuration, which `admit` applies below.
             self.topics
                 .read_config(partition, &place)
                 .map(|_| Arc::new(log))
         });
-        // An unlisted partition would be created again, empty.
+        // List the partition as failed. Otherwise it would be created again, empty.
         let log = loaded.inspect_err(|e| {
             self.registry
                 .add_failed(partition, Role::Current, &place, e.clone());

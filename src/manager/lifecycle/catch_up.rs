@@ -26,10 +26,12 @@ pub(super) struct Move<'m> {
     buffer: Vec<u8>,
     /// The log's truncation count when the two were last found to agree.
     truncations_seen: Option<u64>,
-    /// Whether a failed swap has left its intent on disk. A later swap would not remove it.
+    /// Whether a failed swap could not remove its move intent, the note on disk that tells startup which copy is the log. A later swap
+    /// would not remove that note.
     pub(super) has_left_intent: bool,
 }
 
+/// The outcome of one step of catching up.
 enum Step {
     /// Batches were copied, or the logs were found to agree.
     Advanced,
@@ -81,13 +83,14 @@ impl<'m> Move<'m> {
         })
     }
 
-    /// Returns the truncation that leaves the future log only with records of the log.
+    /// Returns the truncation that removes from the future log all records that the log does not have. `None` if none is needed.
     fn compare(&self) -> Result<Option<Truncation>> {
         let difference = self.future.first_difference(self.log)?;
         let start = self.log.start_offset();
         let shares_none = difference.unwrap_or(self.future.end_offset()) <= start;
         if shares_none && self.future.size_bytes() > 0 {
-            // Its records below the log start offset cannot be compared, and may leave a transaction open.
+            // The logs have no readable record in common, so empty the future log. Its records below the log start offset cannot be
+            // compared, and may leave a transaction open.
             let first = start;
             return Ok(Some(Truncation::Fully { first, start }));
         }
@@ -96,7 +99,7 @@ impl<'m> Move<'m> {
 }
 
 impl Lifecycle {
-    /// Copies and syncs as much as possible while the log is in use.
+    /// Copies and syncs as much as possible while the log is in use. `proceed` is called between steps, and its error interrupts the move.
     pub(super) fn catch_up(
         &self,
         moving: &mut Move<'_>,
@@ -154,6 +157,7 @@ impl Lifecycle {
         loop {
             match moving.step()? {
                 Step::Advanced => {}
+                // If the log ends with an empty segment after an offset gap, the copy needs that segment too, to have the same end.
                 Step::CaughtUp => return moving.future.copy_last_gap(moving.log),
                 Step::Truncate(truncation) => self.truncate_future(moving, truncation)?,
             }
@@ -163,7 +167,8 @@ impl Lifecycle {
     /// Lowers the checkpoints of a future log, and truncates it. The caller holds the swap lock, shared or exclusive.
     fn truncate_future(&self, moving: &mut Move<'_>, truncation: Truncation) -> Result<()> {
         let future = moving.future;
-        // The move continues after a lack of space, and must then find the differing records again.
+        // Treat the logs as not compared until the truncation has succeeded. If it lacks space, the move continues, and must find the
+        // differing records again.
         let compared = moving.truncations_seen.take();
         self.context.check_open()?;
         future.check_open()?;

@@ -36,7 +36,8 @@ pub struct CreateOptions {
 }
 
 impl Lifecycle {
-    /// Returns the log of a partition, and creates it if there is none. Frees space for that if necessary.
+    /// Returns the log of a partition, and creates it if there is none. Frees space for that if necessary. `history` is what the caller
+    /// knows about an earlier log of this name, which an offline directory may hold.
     pub(crate) fn get_or_create(
         &self,
         partition: &TopicPartition,
@@ -62,7 +63,8 @@ impl Lifecycle {
             ));
         }
         let create = || self.create_log(partition, options, overrides, history);
-        // The overrides have not reached the other partitions of the topic yet.
+        // Freeing space must not delete records of this topic under its old configuration. The overrides have not reached its other
+        // partitions yet.
         let spared = overrides.map(|_| &*partition.topic);
         self.on_roll.retrying_if_full(spared, create)
     }
@@ -75,6 +77,7 @@ impl Lifecycle {
         overrides: Option<&TopicOverrides>,
         history: History,
     ) -> Result<Arc<Log>> {
+        // A future log that has lost its log is marked `-stray`. It would share the checkpoint entries of the new log.
         self.dirs
             .set_orphans_aside(partition, options.dir.as_deref())?;
         let _no_swap = self.registry.block_swaps();
@@ -115,15 +118,19 @@ impl Lifecycle {
         {
             return create(dir);
         }
-        // With one directory there is nothing to choose, and each log costs the same however many there are.
-        let mut homes = Vec::new();
+        // The paths of all logs, to count those in each directory. With one directory there is nothing to choose, so they are not
+        // collected. Creating a log then takes the same time however many exist.
+        let mut log_paths = Vec::new();
         if dirs.len() > 1 {
-            homes.extend(logs.values().map(|log| log.dir()));
-            homes.extend(self.registry.read_futures().values().map(|log| log.dir()));
+            log_paths.extend(logs.values().map(|log| log.dir()));
+            log_paths.extend(self.registry.read_futures().values().map(|log| log.dir()));
         }
         let config = self.topics.config();
         let candidate = |dir: &LogDir| Candidate {
-            logs: homes.iter().filter(|home| dir.is_parent_of(home)).count(),
+            logs: log_paths
+                .iter()
+                .filter(|path| dir.is_parent_of(path))
+                .count(),
             is_online: dir.is_online(),
             is_cordoned: config.broker.is_cordoned(dir.path()),
         };
@@ -153,6 +160,7 @@ impl Lifecycle {
 
     /// Reports that new logs bypass a directory, once until it accepts one again. An offline directory has its own event.
     fn warn_of_rejection(&self, dir: &LogDir, partition: &TopicPartition, error: &Error) {
+        // `set_rejects_logs` returns the previous value.
         if dir.is_online() && !dir.set_rejects_logs(true) {
             self.context.emit(EventKind::TaskFailed, |event| Event {
                 dir: Some(dir.path().to_owned()),
@@ -180,7 +188,7 @@ impl Lifecycle {
             if options.is_watermark_manual || source == HighWatermarks::FromCheckpoint {
                 load.high_watermark = HighWatermark::SetByCaller(None);
             }
-            // `create_at` has found files in the directory, so they are loaded as an existing log.
+            // `create_at` sets `new_name` only for a directory without files of a log. Any other is loaded as an existing log.
             if load.new_name.is_none() {
                 load.config = self.topics.read_config(partition, &path)?;
                 return Ok(self.context.open_log(place, &load)?.0);
@@ -192,6 +200,7 @@ impl Lifecycle {
                 load.config = config;
                 let file = PropertiesFile::create(self.context.fs(), &path, content)?;
                 let (log, _) = self.context.open_log(place, &load)?;
+                // The first flush makes the file durable, before any record.
                 log.defer_properties(file);
                 Ok(log)
             };
@@ -208,8 +217,10 @@ impl Lifecycle {
             .inspect_err(|_| self.topics.forget_partition(partition))
     }
 
-    /// Creates the partition directory `path` in `dir`, and calls `open`. A failure leaves nothing, so that the partition can
-    /// be created in another log directory, or else the partition stays among the directory's unserved ones.
+    /// Creates the partition directory `path` in `dir`, and calls `open` to open the log in it.
+    ///
+    /// After a failure the new directory is removed, so that the partition can be created in another log directory. If something may
+    /// remain, the partition is added to the unserved ones of `dir` instead.
     pub(super) fn create_at(
         &self,
         dir: &LogDir,
@@ -223,9 +234,11 @@ impl Lifecycle {
         let mut load = load_options(&config, stored, partition, HighWatermarks::FollowEnd);
         // An earlier attempt that lacked space may have left files, and taken the directory offline for that.
         dir.health().check()?;
-        // Otherwise a power cut could bring back an earlier attempt in another directory.
+        // Make earlier removals of partition directories durable. Otherwise power loss could bring back an earlier attempt in another
+        // directory.
         let mut others = self.dirs.online();
         others.try_for_each(|other| other.health().sync_removed_names(fs))?;
+        // A move intent that an earlier log of this name has left would make startup mistake the new log for that one.
         MoveIntent::clear_left(fs, dir, partition).map_err(|e| dir.record_error(e))?;
         let existed = has_entry(fs, path);
         let is_current_log = path == dir.partition_path(partition);
@@ -233,12 +246,14 @@ impl Lifecycle {
         let create = |_| {
             check_topic_case(fs, dir.path(), &partition.topic)?;
             dir.health().space().check_new_log()?;
+            // Checkpoint files that were postponed, for example on a full disk, must be written before a log is created.
             dir.health().write_postponed(fs)?;
             let made = fs.create_dir(path);
             // A call that fails may still have created it.
             was_created = made.is_ok() || exists(fs, path).unwrap_or(true);
             made?;
-            // Nothing is known about the files in a directory that appeared after startup, so they are recovered (manager.md 3.4).
+            // The log is new if its directory has no files other than those of consumer groups. Nothing is known about any other files, so
+            // they are recovered as after a crash (tests/spec/manager.md 3.4).
             let entries = fs.list(path)?;
             if entries.iter().all(|entry| group_file::is_own(&entry.name)) {
                 load.new_name = Some(dir.health().entry_created());
@@ -290,7 +305,8 @@ impl Lifecycle {
         false
     }
 
-    /// Removes or renames a partition directory without using a descriptor. Its files and the sync are left for later.
+    /// Removes a partition directory when the process has no file descriptor left. If that fails, for example because it is not empty,
+    /// marks it `-delete` for later removal.
     fn remove_later(&self, dir: &LogDir, path: &Path, partition: &TopicPartition) -> Result<()> {
         let fs = self.context.fs();
         if fs.remove_dir(path).is_err_and(|e| !e.is_not_found()) {
@@ -298,6 +314,7 @@ impl Lifecycle {
             fs.rename(path, &marked)?;
             self.dirs.deletions().schedule(dir, marked, Weak::new());
         }
+        // The log directory is not synced here. This records that it has to be.
         dir.health().entry_removed();
         Ok(())
     }

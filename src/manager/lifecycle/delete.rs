@@ -14,6 +14,7 @@ use crate::manager::registry::contains;
 use crate::types::TopicPartition;
 
 impl Lifecycle {
+    /// Deletes the logs of these partitions. All are checked before the first is deleted.
     pub(crate) fn delete_logs(&self, partitions: &[TopicPartition]) -> Result<()> {
         self.context.check_writable()?;
         let _no_swap = self.registry.block_swaps();
@@ -21,9 +22,11 @@ impl Lifecycle {
         for partition in partitions {
             let log = self.registry.log(partition)?;
             self.dirs.of_registered(&log)?.health().check()?;
+            // Fails if a move has left the log in a second directory.
             self.dirs.check_single(&log)?;
             logs.push(log);
         }
+        // A topic's latest settings must not be stored only in the partitions that are deleted.
         self.topics.sync_surviving_settings(partitions)?;
         self.dirs.all().iter().try_for_each(|dir| {
             let here: Vec<_> = logs.iter().filter(|log| dir.holds(log)).collect();
@@ -35,12 +38,14 @@ impl Lifecycle {
     fn delete_from(&self, dir: &LogDir, logs: &[&Arc<Log>]) -> Result<()> {
         let store_files = self.dirs.store_files();
         store_files.note_deleted_topics(&self.context, dir.health(), logs)?;
+        // Remove their entries from the cleaner checkpoint together, instead of rewriting it for each log.
         if logs.len() > 1 {
             self.dirs.remove_cleaner_offsets(dir, logs)?;
         }
         let deleted = logs.iter().try_for_each(|log| {
             let partition = log.partition();
-            // First, so that a crash leaves no copy whose checkpoints a new log would inherit. A failure is retried below.
+            // Delete the future log first. Otherwise a crash could leave it behind, and a new log would inherit its checkpoints. A failure
+            // is retried below.
             if let Some(future) = self.registry.future(partition) {
                 let _ = self.dirs.delete_future(&future);
             }
@@ -53,6 +58,7 @@ impl Lifecycle {
             return deleted;
         }
         let deleted = deleted.and(match self.dirs.checkpoint(dir, Urgency::Now) {
+            // Free the space of the deleted logs at once, and try again. `BeforeAppend` postpones the write if the disk is still full.
             Err(e) if e.is_no_space() => {
                 self.dirs.remove_waiting_files(dir);
                 let stored = self.dirs.checkpoint(dir, Urgency::BeforeAppend);
@@ -60,7 +66,8 @@ impl Lifecycle {
                 self.dirs.remove_waiting_files(dir);
                 stored
             }
-            // A new log of this name must not inherit the entries.
+            // No file descriptor is left. Have the checkpoint written before the next append or creation, so that a new log of this name
+            // does not inherit the entries.
             Err(e) if e.kind() == ErrorKind::NoFiles => {
                 self.dirs.checkpoint(dir, Urgency::BeforeAppend).and(Err(e))
             }
@@ -79,6 +86,7 @@ impl Lifecycle {
     fn unregister_and_rename(&self, log: &Arc<Log>, dir: &LogDir) -> Result<()> {
         let partition = log.partition();
         let _paused = self.cleaning.hold(partition)?;
+        // Remove the log's entry from the cleaner checkpoint.
         self.dirs.take_cleaner_offset(dir, partition)?;
         // Held across the rename, so that a thread that re-creates the log does not find the old directory.
         let mut update = self.registry.update();
@@ -88,7 +96,7 @@ impl Lifecycle {
         }
         let frozen = log.freeze()?;
         let path = delete_path(dir.path(), partition)?;
-        let failed = |e| {
+        let record_error = |e| {
             dir.record_error(e)
                 .context(format_args!("delete {partition}"))
         };
@@ -97,20 +105,21 @@ impl Lifecycle {
             Ok(()) => true,
             // The longer name may need a block, and overlayfs cannot rename a directory of its lower layer.
             Err(e) if e.is_no_space() || e.os_errno() == Some(libc::EXDEV) => false,
-            Err(e) => return Err(failed(e)),
+            Err(e) => return Err(record_error(e)),
         };
         frozen.mark_deleted();
         drop(frozen);
         update.remove_deleted(log);
         self.forget(partition);
+        // Until the removal is durable, the directory may still hold the partition.
         dir.unserved().add(partition);
         if is_renamed {
             dir.health().entry_removed();
             let log = Arc::downgrade(log);
             self.dirs.deletions().schedule(dir, path, log);
             let synced = dir.health().sync_removed_names(self.context.fs());
-            synced.map_err(failed)?;
-        } else if let Err(error) = self.remove_in_place(log, dir).map_err(failed) {
+            synced.map_err(record_error)?;
+        } else if let Err(error) = self.remove_in_place(log, dir).map_err(record_error) {
             // A new log of this name must not inherit the remaining segments.
             self.registry
                 .add_failed(partition, Role::Current, &log.dir(), error.clone());
@@ -137,7 +146,8 @@ impl Lifecycle {
     fn remove_in_place(&self, log: &Log, dir: &LogDir) -> Result<()> {
         let (fs, path) = (self.context.fs(), log.dir());
         self.context.revoke_files_below(&path);
-        // Neither the manifest nor the recovery point may outlive the segments, or they would prove a loss.
+        // The manifest and the recovery point are removed before the segments. Otherwise startup after a crash would report the segments as
+        // lost.
         remove_file_if_exists(fs, &path.join(manifest::FILE))?;
         fs.sync_dir(&path)?;
         Dirs::forget_recovery_point(dir, log.partition())?;

@@ -2,6 +2,13 @@
 //!
 //! A *future log* is the copy that a move builds in another directory. A log is *frozen* while its appends are blocked, so that its
 //! directory can be renamed or replaced.
+//!
+//! The *swap* is the last step of a move, which replaces a log's files with those of its future log. `block_swaps` shares the *swap lock*,
+//! so that no log changes its directory and no close proceeds. `begin_swap` takes it exclusively. `registry.update()` locks the set of
+//! current logs for a change.
+//!
+//! A directory's *unserved* partitions are those that it may hold although the manager has no log of them there, for example after a failed
+//! deletion. While that directory is offline, no log of such a name can be created.
 
 mod adopt;
 mod catch_up;
@@ -36,7 +43,7 @@ use refresh::Refresher;
 pub(super) struct Lifecycle {
     /// Only a read-only manager has one.
     refresher: Option<Refresher>,
-    /// `None` leaves it to the configuration.
+    /// The threads per directory that close the logs. `None` leaves it to the configuration.
     recovery_threads: Option<usize>,
     broker_epoch: i64,
     context: Arc<Context>,
@@ -90,6 +97,7 @@ impl Lifecycle {
             }
             self.on_roll.admit(&log, true);
             self.topics.admit_loaded(&log, report);
+            // Apply a truncation that the log's future log has missed, if the file `klog.outdated` records one.
             if let Some(text) = self.dirs.trim_as_marked(&log) {
                 let dir = log.dir();
                 report.add(FindingKind::Repaired, log_in(&dir, log.partition()), text);
@@ -98,14 +106,16 @@ impl Lifecycle {
         ensure_any_online(self.dirs.all())
     }
 
-    /// Prepares a log to be served after startup. The caller has locked the current logs for an update.
+    /// Prepares a log to be served after startup: connects it to the other parts of the manager, and configures it. It does not add the log
+    /// to the registry. The caller has locked the current logs for an update.
     fn admit(&self, log: &Arc<Log>) {
         self.link(log);
         self.on_roll.admit(log, log.size_bytes() > 0);
         self.topics.admit(log);
     }
 
-    /// Connects a log to the committed offsets and, if it is read-only, to its owner's directories. A replica gets its high watermark.
+    /// Connects a log to the committed offsets and, if it is read-only, to its owner's directories. A replica is kept at its checkpointed
+    /// high watermark.
     fn link(&self, log: &Arc<Log>) {
         if let Some(refresher) = &self.refresher {
             refresher.link(log);
@@ -114,7 +124,8 @@ impl Lifecycle {
         self.topics.hold_replica(log);
     }
 
-    /// Loads an existing log after startup. Another process may have written to it, so it is recovered as after a crash.
+    /// Loads an existing log after startup. Another process may have written to it, so it is recovered as after a crash. `stored` has its
+    /// checkpointed offsets.
     fn load(&self, place: LogPlace, stored: Stored) -> Result<Log> {
         let (partition, source) = (&place.partition, self.context.high_watermarks());
         let mut options = load_options(&self.topics.config(), stored, partition, source);
@@ -127,6 +138,7 @@ impl Lifecycle {
 
     /// Closes the logs. Each directory whose logs all closed cleanly gets its checkpoints and its clean-shutdown marker.
     pub(super) fn close(&self) -> Result<()> {
+        // False means that the manager was closed before.
         if !self.context.close() {
             return Ok(());
         }
@@ -139,6 +151,7 @@ impl Lifecycle {
         }
         let _no_swap = self.registry.begin_swap();
         let logs = self.registry.take_all();
+        // Start the write-back of all logs, so that their syncs overlap.
         Log::start_flushes(logs.iter());
         let outcomes = self.close_logs(&logs);
         let mut first_failure = Ok(());
@@ -166,8 +179,8 @@ impl Lifecycle {
         self.release();
     }
 
-    /// Closes all files before the directories are unlocked, because a mapping would keep the next owner's recovery from
-    /// dropping cached pages.
+    /// Closes all files, and then unlocks the directories and a consumer's group files. The order matters: a file that is still mapped
+    /// would keep the next owner's recovery from dropping its cached pages.
     fn release(&self) {
         self.context.release_files();
         self.dirs.all().iter().for_each(LogDir::unlock);

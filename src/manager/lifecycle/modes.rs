@@ -27,7 +27,8 @@ impl LogModes {
         Ok(Self(files.map(|files| (folder, files))))
     }
 
-    /// Denies access to the directory `copy` to users who cannot read the log, because its files get the modes of the umask at first.
+    /// Denies access to the directory `copy` to users who cannot read the log. The files in it get their modes from the umask until
+    /// `restore`, and may be readable by more users.
     pub(super) fn protect(&self, fs: &dyn FileSystem, copy: &Path) -> Result<()> {
         let Some((mut folder, files)) = self.0 else {
             return Ok(());

@@ -29,7 +29,7 @@ const RESTARTS_MAX: u32 = 3;
 
 enum Attempt {
     Moved,
-    /// The swap has closed the copy and frozen the log, so it could not free space and continue. The copy is deleted.
+    /// The disk was full after the swap had closed the copy, which can then not be resumed. The copy has been deleted.
     SwapFoundDiskFull(Error),
 }
 
@@ -38,6 +38,7 @@ fn undo_rename(dir: &LogDir, partition: &TopicPartition, path: &Path, future: &P
     match dir.rename(path, future) {
         Err(e) if !e.is_not_found() => {
             dir.unserved().add(partition);
+            // Record that the log directory needs a sync.
             dir.health().entry_removed();
             Err(dir.record_error(e))
         }
@@ -54,7 +55,8 @@ impl Lifecycle {
         proceed: impl FnMut() -> Result<()>,
     ) -> Result<()> {
         let moved = self.copy_and_swap(log, to, proceed);
-        // An interrupted move may not have seen the last truncation.
+        // A truncation of the log leaves the future log to a running move. If the move was interrupted before it saw that truncation, apply
+        // it now.
         moved.and(self.dirs.trim_outdated_future(log.partition()))
     }
 
@@ -73,6 +75,7 @@ impl Lifecycle {
         // A move that must fail would delete its future log, which may be the last copy of the records.
         log.dir_health().check()?;
         let _moving = self.registry.begin_move(log.partition())?;
+        // Fails if an earlier move has left the log in a second directory.
         self.dirs.check_single(log)?;
         // Quarantined files that an operator has removed no longer count against the limit.
         to.health()
@@ -137,10 +140,12 @@ impl Lifecycle {
         let Err(e) = moved else {
             return Ok(Attempt::Moved);
         };
+        // The swap had already closed the copy, but the log is still in its old directory, and no intent is left.
         let is_swap_undone =
             future.check_open().is_err() && !to.holds(log) && !moving.has_left_intent;
         let mut is_copy_deleted = false;
-        // The copy proves to the next startup that the move of this intent has not taken place.
+        // Keep the copy of an interrupted move, so that it can resume. Also keep it if the intent is still on disk: the copy then proves to
+        // the next startup that the move has not taken place.
         if !was_interrupted.get() && !moving.has_left_intent {
             // A change of the configuration writes to the future log too.
             let _no_change = self.topics.block_changes();
@@ -174,7 +179,7 @@ impl Lifecycle {
         let future = self.registry.future(log.partition());
         let future = future.filter(|future| to.holds(future));
         let mut request = log.request_to_copy(space);
-        // The copy reports a file that cannot be read.
+        // A file that cannot be read counts as empty here. Copying it reports the error later.
         let quarantined_bytes = |log: &Log| -> u64 {
             let (fs, dir) = (self.context.fs(), log.dir().join(QUARANTINE_DIR));
             let entries = fs.list(&dir).into_iter().flatten();
@@ -232,6 +237,7 @@ impl Lifecycle {
         self.create_future(log, to).map(Some)
     }
 
+    /// Creates and registers an empty future log for `log` in `to`.
     fn create_future(&self, log: &Log, to: &LogDir) -> Result<Arc<Log>> {
         let partition = log.partition();
         let name = marked_dir_name(partition, Uuid::random()?, "future");
@@ -274,14 +280,17 @@ impl Lifecycle {
         let (from, partition) = (self.dirs.of_registered(log)?, log.partition());
         from.health().check()?;
         to.health().check()?;
+        // Complete a change of the log's segments that has failed halfway.
         log.resume()?;
         let frozen = self.context.essential(|| log.freeze())?;
         self.catch_up_with_frozen(moving, &frozen)?;
         if future.start_offset() < log.start_offset() {
             future.delete_records(log.start_offset().min(future.end_offset()))?;
         }
+        // A *deleted producer* is one whose batches are all deleted, so that only a producer snapshot knows it.
         if frozen.may_have_deleted_producers() {
-            // Recovery starts from the snapshot at the base of a segment, so the one of `write_state` must be there.
+            // `write_state` below writes a snapshot at the log end. Recovery starts from the snapshot at the base of a segment, so a
+            // segment must start there.
             future.roll_for_upkeep()?;
         }
         future.delete_below_start()?;
@@ -308,6 +317,8 @@ impl Lifecycle {
         self.dirs.take_cleaner_offset(to, partition)?;
         let no_commits = self.copy_group_files(log, future, from, to)?;
         let intent = MoveIntent::new(partition, &log.dir(), &future.dir())?;
+        // Switch to the copy: write the intent, give the copy the partition's name, load it, and let the log continue in its files. If a
+        // step after the intent fails, rename the copy back.
         let failed = |e| from.record_error(e);
         let intent_written = self.context.essential(|| intent.write(fs));
         let mut undone = Ok(());
@@ -325,7 +336,8 @@ impl Lifecycle {
         if let Err(e) = moved {
             // While both directories may have the partition, the next startup needs the intent.
             if let Err(uncleared) = undone.and_then(|()| intent.clear(fs).map_err(failed)) {
-                // The intent is true only while nothing is appended to the old directory.
+                // The intent stays on disk, so startup may use the copy. That would lose anything that is appended to the old directory
+                // from now on.
                 frozen.refuse_appends(uncleared);
                 moving.has_left_intent = true;
                 intent.leave_in(from);
@@ -334,7 +346,8 @@ impl Lifecycle {
         }
         self.registry.remove_future(partition);
         from.unserved().add(partition);
-        // Before the next append, which a reader in another process would miss while the old directory has its name.
+        // Mark the old directory `-delete` before appends resume. While it has its name, a reader in another process would stay there, and
+        // miss them.
         let removed = self
             .context
             .essential(|| intent.retire_source(fs, partition));
@@ -345,7 +358,8 @@ impl Lifecycle {
             .essential(|| self.clean_up_source(from, log, &intent, &removed))
     }
 
-    /// Copies the offsets of consumers in other processes. Until the result is dropped, their commits wait to see where the log is.
+    /// Copies the group files, which hold the commits of consumers in other processes. Returns a lock. Until that is dropped, their commits
+    /// wait to see which directory has the log.
     fn copy_group_files(
         &self,
         log: &Log,
@@ -379,6 +393,7 @@ impl Lifecycle {
         let deletions = self.dirs.deletions();
         from.health().entry_removed();
         deletions.schedule(from, removed.to_owned(), Weak::new());
+        // The intent may be removed only once the rename of the old directory is durable.
         let cleared = (from.health().sync_removed_names(fs))
             .inspect(|()| from.unserved().remove(partition))
             .and_then(|()| intent.clear(fs))
@@ -391,7 +406,8 @@ impl Lifecycle {
             self.dirs.remove_waiting_files(from);
         }
         let stored = self.dirs.checkpoint(from, Urgency::BeforeAppend);
-        // A crash between these two steps loses the first dirty offset, and the log is cleaned from its start.
+        // Move the log's entry to the cleaner checkpoint of its new directory. A crash in between loses the entry, and the log is then
+        // cleaned from its start.
         let moved = match self.dirs.take_cleaner_offset(from, partition) {
             Ok(Some(offset)) => self.dirs.store_cleaner_offset(log, offset),
             taken => taken.map(drop),

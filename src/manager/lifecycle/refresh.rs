@@ -23,8 +23,11 @@ use crate::manager::dirs::{Checkpoints, Dirs, LogDir};
 use crate::manager::registry::contains;
 use crate::types::{TimestampMs, TopicPartition};
 
-/// What must be unchanged to skip the listing of a log directory: the watch's version of its entries, when that version expires, and the
-/// registry's change count.
+/// What must be unchanged to skip the listing of a log directory. The parts are:
+///
+/// - the *version* of the directory's entries, which a file system watch changes whenever they change;
+/// - the time at which that version expires;
+/// - the registry's change count.
 type SearchState = (u64, Deadline, u64);
 
 /// What a read-only manager keeps between two refreshes.
@@ -66,9 +69,11 @@ impl Refresher {
     }
 }
 
+/// The log directories, as the read-only logs see them. A log uses them to read its checkpoints, and to find itself after a move.
 #[derive(Debug)]
 struct OwnersDirs {
     all: Vec<OwnersDir>,
+    /// Whether a cursor refreshes its log when it reaches the end.
     is_consumer: AtomicBool,
 }
 
@@ -169,6 +174,7 @@ impl Lifecycle {
         let logs = self.registry.logs();
         for dir in self.dirs.online() {
             let refreshed = refresher.checkpoints(dir).map(|checkpoints| {
+                // Read the pending file system events once. `is_current` then knows which logs are unchanged.
                 changes::check();
                 for log in &logs {
                     if dir.holds(log) && !log.is_current(&checkpoints.stored(log.partition())) {
@@ -181,8 +187,9 @@ impl Lifecycle {
         }
         self.context.close_unlinked_files();
         first_failure = first_failure.and(self.topics.reread_changed(&logs));
-        // After all logs, because a deleted one may have been created again in any directory.
+        // Search for new logs only after all known ones are refreshed, because a deleted log may have been created again in any directory.
         for dir in self.dirs.online() {
+            // The watch of any log also covers its parent, the log directory.
             let mut here = logs.iter().filter(|log| dir.holds(log));
             let versions = here.find_map(|log| log.known_versions());
             let state = versions.map(|now| (now.parent, now.expires, self.registry.changes()));
@@ -199,9 +206,9 @@ impl Lifecycle {
             }
             first_failure = first_failure.and(listed.map(|new| found.extend(new)));
         }
-        // A transient failure is recorded again below if it persists.
+        // Forget the transient failures, and the failed logs whose directory is gone. A transient failure is recorded again below if it
+        // persists.
         self.registry.remove_failed_if(|failed| {
-            // A log may have failed because its directory is gone.
             let is_deleted = failed.error.kind() != ErrorKind::CorruptState
                 && !exists(self.context.fs(), &failed.dir).unwrap_or(true);
             is_transient(&failed.error) || is_deleted
@@ -219,7 +226,8 @@ impl Lifecycle {
         if found.is_empty() {
             return first_failure;
         }
-        // A new partition may have newer settings than the known ones, which may even be those of a deleted topic.
+        // Read the settings of these topics again, in all their partitions. A new partition may have newer settings than the known ones,
+        // which may even be those of a deleted topic.
         let topics: BTreeSet<_> = found.iter().map(|log| &log.partition.topic).collect();
         let mut logs = self.registry.logs();
         logs.retain(|log| topics.contains(&log.partition().topic));
@@ -268,6 +276,7 @@ impl Lifecycle {
         if log.check_open().is_ok() {
             return self.topics.reread_changed(std::slice::from_ref(log));
         }
+        // The owner has deleted the log. It may have created another in its place.
         let _loading = self.registry.lock_loading();
         self.context.check_open()?;
         let is_served = self.registry.read().contains_key(partition);

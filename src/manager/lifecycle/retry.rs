@@ -28,6 +28,8 @@ impl Lifecycle {
             .map_err(|e| e.in_partition(partition.partition))
             .inspect_err(|e| self.registry.fail_again(&failed, e))?;
         let log = self.register_loaded(Arc::new(log))?;
+        // While the log was not served, its future log may have missed a truncation that the log's file `klog.outdated` records. Apply that
+        // truncation to the future log now.
         if let Some(text) = self.dirs.trim_as_marked(&log) {
             self.context.emit(EventKind::Repaired, |event| Event {
                 partition: Some(partition.clone()),
@@ -62,6 +64,7 @@ impl Lifecycle {
         Err(error.in_partition(partition.partition))
     }
 
+    /// Loads the log in the directory of `failed`, with the checkpoints of its log directory.
     fn load_again(&self, failed: &FailedLog) -> Result<Log> {
         let (partition, path) = (&failed.partition, &failed.dir);
         let dir = self.dirs.parent_of(path).ok_or_else(|| {
@@ -82,6 +85,8 @@ impl Lifecycle {
     fn register_loaded(&self, log: Arc<Log>) -> Result<Arc<Log>> {
         let mut update = self.registry.update();
         self.context.check_open()?;
+        // `clear_failure` removes the log from the failed ones, and then runs the closure at once. If the checkpoint fails, it lists the
+        // log as failed again.
         update.clear_failure(&log, || match self.dirs.of(&log) {
             Some(dir) if self.context.access() == Access::Own => {
                 let logs: Vec<_> = update.logs().values().chain([&log]).cloned().collect();
@@ -89,7 +94,8 @@ impl Lifecycle {
             }
             _ => Ok(()),
         })?;
-        // The configuration may have changed during the load.
+        // `admit` connects and configures the log, and `update.add` then makes it visible to other threads. The broker configuration is
+        // read again, because it may have changed during the load.
         let config = self.topics.config();
         self.admit(&log);
         log.set_producer_expiration_ms(config.broker.producer_id_expiration_ms);
@@ -154,26 +160,31 @@ impl Lifecycle {
         home.health().check()?;
         future.close()?;
         self.dirs.checkpoint(home, Urgency::Now)?;
-        let (place, failed) = (home.partition_path(partition), |e| home.record_error(e));
-        let (fs, mut update) = (self.context.fs(), self.registry.update());
-        fs.rename(&future.dir(), &place).map_err(failed)?;
+        let place = home.partition_path(partition);
+        let record_error = |e| home.record_error(e);
+        let fs = self.context.fs();
+        let mut update = self.registry.update();
+        fs.rename(&future.dir(), &place).map_err(record_error)?;
         let loaded = home
             .sync()
             .and_then(|()| self.load_moved(&future, home, &place))
             .and_then(|log| {
+                // This registers the partition's stored configuration, which `admit` applies below.
                 self.topics
                     .read_config(partition, &place)
                     .map(|_| Arc::new(log))
             });
-        let log = loaded.map_err(failed).inspect_err(|e| {
+        let log = loaded.map_err(record_error).inspect_err(|e| {
             // It becomes a future log again, so that the call can be repeated.
             if let Err(stuck) = fs.rename(&place, &future.dir()) {
                 self.registry
                     .add_failed(partition, Role::Current, &place, e.clone());
                 drop(home.health().fail(stuck));
             }
+            // The rename back is not synced. Record that the log directory needs a sync.
             home.health().entry_removed();
         })?;
+        // Until `update.add`, the log is neither a future nor a current one. A checkpoint in between must still include it.
         home.keep_checkpointing(&log);
         self.registry.remove_future(partition);
         self.admit(&log);

@@ -19,11 +19,12 @@ pub(crate) struct TopicNeed<'a> {
     pub(crate) limit: u64,
     /// How far this write may fill the topic.
     pub(crate) ceiling: u64,
-    /// Its bytes include those of concurrent writes.
+    /// The space that the write needs. Its bytes include those of concurrent writes.
     pub(crate) request: Request,
 }
 
 impl TopicNeed<'_> {
+    /// The usage under the topic's limit, which counts only the segments of its partitions.
     fn usage(&self) -> Usage {
         // The last write to a segment may take it beyond the size at which it rolls.
         let segment_bytes = 2 * u64::from(self.logs[0].config().roll_bytes());
@@ -54,6 +55,7 @@ pub(super) enum Shortage<'a> {
 /// The progress of one call.
 pub(super) struct Call<'a> {
     pub(super) shortage: Shortage<'a>,
+    /// The change that was refused: its log, and the space that it requests.
     pub(super) need: Need<'a>,
     /// The budget of the bound at the last survey. It can change: a store may first hit its limit, and then fill its disk.
     pub(super) budget: Option<Budget>,
@@ -61,7 +63,8 @@ pub(super) struct Call<'a> {
     pub(super) has_acted: bool,
     /// Whether an attempt to delete a future log has deleted none.
     pub(super) has_tried_futures: bool,
-    /// False once a split has found the disk full, and the write can no longer be refused. Ordinary segments are then deleted whole.
+    /// Whether the planner may split ordinary segments. It becomes false when an optional split finds the disk full (see
+    /// `is_optional_split`). Such segments are then deleted whole.
     pub(super) may_split: bool,
     /// For each log, how many steps have changed nothing.
     pub(super) noop_steps: BTreeMap<TopicPartition, u32>,
@@ -105,7 +108,13 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The usage under the bound that refuses the change, without the bytes that this call withholds from other writers.
+    /// The usage under the bound that refuses the change. `None` has two meanings:
+    ///
+    /// - For `Limit` and `Topic`, the change fits by now.
+    /// - For the other shortages, there is no budget to measure against.
+    ///
+    /// While a call runs, it counts the requested bytes as taken in its directory, so that other writers cannot take what it frees. The
+    /// result does not include these bytes.
     pub(super) fn usage(&self) -> Option<Usage> {
         let request = &self.need.request;
         match self.shortage {
@@ -122,13 +131,17 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Whether unread records were deleted for this write already.
+    /// Whether unread records were already deleted for this write, in any of its attempts. The write should then no longer be refused,
+    /// because they would have been lost for nothing.
     pub(super) fn has_losses(&self) -> bool {
         self.need.losses.is_some_and(Losses::has_any)
     }
 
-    /// Whether `step` is a split that the call can skip if the disk is full, and delete the whole segment instead. That is never done to
-    /// an oversized segment from before the limit was set: it may hold most of the log, so losing it is worse than a late refusal.
+    /// Whether `step` is a split that the call can skip if the disk is full, and delete the whole segment instead. Both must hold:
+    ///
+    /// - The write has already cost unread records (`has_losses`), so it should not fail now.
+    /// - The segment is ordinary: it is no larger than the budget's segment size. An oversized one, from before the limit was set, may hold
+    ///   most of the log. Losing that is worse than a late refusal.
     pub(super) fn is_optional_split(&self, step: Step, log: &LogState) -> bool {
         let (Step::Split(base, _), Some(budget)) = (step, self.budget) else {
             return false;
@@ -139,6 +152,7 @@ impl<'a> Call<'a> {
         self.has_losses() && log.segments.iter().any(is_ordinary)
     }
 
+    /// Whether the change is worth another attempt now.
     pub(super) fn has_space(&self) -> bool {
         self.has_space_at(self.usage())
     }

@@ -8,7 +8,8 @@ use crate::error::Result;
 use crate::log::Log;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
-/// Producers expire, and their empty batches with them, so even an unchanged log is compacted again after this time.
+/// How long the finding that a pass or a split would free nothing stays valid. Even an unchanged log can shrink later, because its
+/// producers expire, and their empty batches with them.
 const SETTLED_MS_MAX: i64 = 3_600_000;
 
 #[derive(Default)]
@@ -20,25 +21,28 @@ pub(super) struct Memory {
     pub(super) has_split_spent: bool,
 }
 
+/// What is known about one log. A *pass* is a compaction that the planner has run on it.
 #[derive(Default)]
 pub(super) struct LogMemory {
+    /// The log and its truncation count. The other fields are valid only while both are the same.
     log: Weak<Log>,
     truncations: u64,
     /// The bytes that were appended to this log.
     appended: u64,
     /// The value of [`Memory::appended`] when this log last grew.
     total_at_last_append: u64,
-    /// The segments that cannot be split.
+    /// The base offsets of the segments that cannot be split, because they are corrupt.
     corrupt: BTreeSet<Offset>,
-    /// Until this time, compacting a segment up to a position would free less than its split takes.
-    live_below: Option<(TimestampMs, (Offset, u64))>,
-    /// Its cleanable bytes after the last pass.
+    /// A split that was found to take more space than the following compaction would free: when that finding expires, the segment's base
+    /// offset, and the byte position of the split.
+    useless_split: Option<(TimestampMs, (Offset, u64))>,
+    /// The size of the log's cleanable segments after the last pass.
     clean_bytes: u64,
     has_shrunk: bool,
-    /// Until this time, a pass up to this offset frees nothing.
+    /// A time and an offset. Until that time the log is *settled*: a pass up to that offset would free nothing.
     settled: Option<(TimestampMs, Offset)>,
     tombstone_bytes: u64,
-    /// The last count of all its tombstones.
+    /// The last count of the bytes of all its tombstones, for `tombstones::renew_reserve`.
     pub(super) counted: Option<TombstoneCount>,
     /// For a queue, how far its consumers had come at the last survey, and when a survey last found that changed.
     progress: Option<Progress>,
@@ -73,7 +77,8 @@ impl Memory {
         self.logs.retain(|_, known| known.log.strong_count() > 0);
     }
 
-    /// Whether the log has had a share of the last `bytes` that were appended. Also adds its appends since the last call to the totals.
+    /// Whether the log is still being written: some of the last `bytes` that were appended to any log went to this one. Also adds the log's
+    /// appends since the last call to the totals.
     pub(super) fn is_active(&mut self, log: &Arc<Log>, bytes: u64) -> bool {
         let appended = log.counts().bytes_in;
         let known = self.of(log);
@@ -89,13 +94,15 @@ impl Memory {
 }
 
 impl LogMemory {
-    /// Returns the milliseconds since the consumers were last seen to finish a record, or `u64::MAX` if unknown. `now` is monotonic.
+    /// Records how far the consumers of a queue have come. Returns the milliseconds since they were last seen to finish a record, or
+    /// `u64::MAX` if that is unknown. `now` is monotonic.
     pub(super) fn note_progress(&mut self, progress: Progress, now: TimestampMs) -> u64 {
         if let Some(before) = self.progress.replace(progress) {
             let has_more_garbage =
                 before.garbage_bytes.is_some() && progress.garbage_bytes > before.garbage_bytes;
             if progress.spent_below >= before.end {
-                // They have finished all that they had then, which says nothing about the records appended since.
+                // The consumers have finished all records that existed at the last survey. That does not show whether they are working on
+                // the newer ones.
                 self.progressed_at = None;
             } else if progress.spent_below > before.spent_below || has_more_garbage {
                 self.progressed_at = Some(now);
@@ -114,21 +121,21 @@ impl LogMemory {
     }
 
     /// Whether a split of the segment at `base` near `position` was recently found not to pay, because the records before it are live.
-    pub(super) fn is_live(&self, base: Offset, position: u64, now: TimestampMs) -> bool {
-        self.live_below
+    pub(super) fn is_useless_split(&self, base: Offset, position: u64, now: TimestampMs) -> bool {
+        self.useless_split
             .is_some_and(|(until, place)| place == (base, position) && now < until)
     }
 
-    pub(super) fn note_live(&mut self, base: Offset, position: u64, now: TimestampMs) {
+    pub(super) fn note_useless_split(&mut self, base: Offset, position: u64, now: TimestampMs) {
         let until = TimestampMs(now.0.saturating_add(SETTLED_MS_MAX));
-        self.live_below = Some((until, (base, position)));
+        self.useless_split = Some((until, (base, position)));
     }
 
     pub(super) fn clean_bytes(&self) -> u64 {
         self.clean_bytes
     }
 
-    /// Whether the last pass freed more than a roll takes.
+    /// Whether the last pass freed several times the space that a roll takes.
     pub(super) fn has_shrunk(&self) -> bool {
         self.has_shrunk
     }
@@ -148,8 +155,9 @@ impl LogMemory {
         (self.clean_bytes, self.has_shrunk, self.settled) = (clean_bytes, has_shrunk, None);
     }
 
-    /// Notes that a pass up to `end`, which started at `time`, has changed nothing. The next one is due when a tombstone expires.
-    pub(super) fn settle(&mut self, log: &Log, end: Offset, time: TimestampMs) -> Result<()> {
+    /// Records that a pass up to `end`, which started at `time`, has changed nothing. The log is then settled until its first tombstone
+    /// expires, or for `SETTLED_MS_MAX` at most. Also counts the bytes of the batches that wait for their delete horizon.
+    pub(super) fn note_settled(&mut self, log: &Log, end: Offset, time: TimestampMs) -> Result<()> {
         let mut until = TimestampMs(time.0.saturating_add(SETTLED_MS_MAX));
         self.tombstone_bytes = 0;
         let segments = log.segments();

@@ -11,6 +11,10 @@
 //! - The *headroom* is the part of a limit that ordinary writes leave free for rewrites. A *loan* lets a write use some of it.
 //! - The *relief reserve* is the part of a limit that only writes which free space, such as tombstones, may use.
 //! - A *budget* divides a limit into those parts. The *slack* of a log is what it can free without losing a record.
+//! - The *bound* is the limit or disk that has refused the change. The *usage* says how much of its space is taken.
+//! - `Budget::roll_bytes` is the space that the files of a new segment take. `Budget::segment_bytes` is the size of an *ordinary* segment,
+//!   which the headroom is large enough to rewrite. An *oversized* segment is larger.
+//! - A *future log* is the copy that a move builds in another directory.
 //! - The *keeper* of a log is the reason why its records cannot be removed. A refusal names it, with a remedy.
 
 mod call;
@@ -54,10 +58,13 @@ pub(crate) use survey::why_records_stay;
 /// A step changes nothing if its log has changed since the survey. After this many, a call leaves the log alone.
 const NOOP_STEPS_MAX: u32 = 3;
 
+/// The outcome of one round of planning and steps.
 enum Verdict {
+    /// The caller should try the change again, with this rank.
     Retry(Rank),
     /// Other threads are working on these logs.
     Wait(Vec<TopicPartition>),
+    /// Nothing more can be freed. The text says what holds the space, and the remedy.
     Refuse(String),
 }
 
@@ -104,8 +111,10 @@ impl Reclaim {
         &self.on_roll
     }
 
-    /// Frees the headroom that the close needs for its producer snapshots, if rolls have used it since the last append.
+    /// Makes space for the producer snapshots that the close writes. Rolls may have used that space since the last append. If so, this
+    /// deletes the directory's old snapshots.
     pub(super) fn before_close(&self) {
+        // The close has snapshots to write, and not even a write of zero bytes would fit.
         let is_short =
             |usage: Usage| usage.demand.snapshots > 0 && usage.shortfall(&Request::default()) > 0;
         for dir in self.dirs.online() {
@@ -120,6 +129,7 @@ impl Reclaim {
             }
         }
         for dir in self.dirs.online() {
+            // From now on, writes may fill the directory up to its limit.
             dir.health().space().begin_close();
         }
     }
@@ -137,7 +147,8 @@ impl Reclaim {
         }
     }
 
-    /// Removes the files that only wait for `file.delete.delay.ms`. Returns whether the directory has shrunk.
+    /// Removes the files that only wait for `file.delete.delay.ms`, or else stops counting quarantined files that an operator has removed.
+    /// Returns whether the directory has shrunk.
     fn remove_deleted_files(&self, dir: &LogDir) -> bool {
         let space = dir.health().space();
         let before = space.removals();
@@ -161,13 +172,14 @@ impl Reclaim {
             return;
         }
         let fs = self.context.fs();
+        // Logs that failed to load may have key indexes too.
         let failed = self.registry.read_failed().clone();
         for log in failed {
             if call.dir().is_none_or(|dir| log.dir.starts_with(dir.path())) {
                 call.has_acted |= key_files::remove_all(fs, &log.dir).unwrap_or(false);
             }
         }
-        // Another process may have deleted some.
+        // Stop counting the key index files that another process has deleted.
         if has_removed && let Some(dir) = call.dir() {
             dir.health().space().forget_missing(fs, key_index::DIR);
         }
@@ -197,6 +209,7 @@ impl Reclaim {
             else {
                 break;
             };
+            // The pass of another thread that is using the directory's headroom, if any.
             let rewrite = call
                 .dir()
                 .and_then(|dir| self.cleaning.rewrite_in(dir.path()));
@@ -226,6 +239,7 @@ impl Reclaim {
                     call.has_acted = true;
                 }
                 Plan::Wait => {
+                    // Lift the throttle of that pass, because this write now waits for it.
                     rewrite.inspect(|watch| watch.hurry());
                     let is_busy = |log: &TopicPartition| {
                         self.cleaning.availability(log) == Availability::Busy
@@ -240,11 +254,14 @@ impl Reclaim {
                     if let Shortage::Limit(dir) = call.shortage
                         && usage.is_some_and(|usage| usage.budget.bound == Bound::Limit)
                     {
+                        // `Relief` is the rank of tombstones. If other data has filled their reserve, they get a new one, and the loop
+                        // plans again.
                         if matches!(call.need.request.rank, Rank::Relief { .. })
                             && tombstones::renew_reserve(dir, &logs, memory)
                         {
                             continue;
                         }
+                        // A write that can never fit gets another error than the refusal, so that its caller does not wait for space.
                         too_large::check(dir, &state, &call.need)?;
                     }
                     return Ok(Verdict::Refuse(reason));
@@ -291,7 +308,9 @@ impl Reclaim {
             state.forbid_splits_up_to(budget.segment_bytes());
         }
         if log.config().rules.deletes_when_consumed {
+            // This is a store's queue. Track whether its consumers make progress, because the planner avoids costly steps while they do.
             let garbage = state.sparse.iter().map(|one| one.finished + one.spent);
+            // `inspect` measures the sparse segments only if no whole segment is spent.
             let is_measured = state.below(state.spent_below).is_empty();
             let progress = Progress {
                 spent_below: state.spent_below,
@@ -306,7 +325,8 @@ impl Reclaim {
             state.keeper = Keeper::Failure(error.to_string());
         }
         let noop_steps = call.noop_steps.get(partition).copied().unwrap_or(0);
-        // On a full disk a write fails at once, and two moves must not wait for each other.
+        // A write on a full disk must fail at once. A thread that itself holds a log, as a move does, could deadlock if it waited for
+        // another one.
         let cannot_wait =
             || matches!(call.shortage, Shortage::Disk) || self.cleaning.is_held_by_caller();
         if failure.is_some()
@@ -329,19 +349,21 @@ impl Reclaim {
         let config = log.config();
         let broker = &self.topics.config().broker;
         let partition = log.partition();
-        let is_log_limit = call.counts_only_records();
-        if !is_log_limit {
+        let counts_only_records = call.counts_only_records();
+        if !counts_only_records {
             survey.state.slack = log.slack();
         }
         if let Some(why) = config.forbids_deletion() {
             survey.state.keeper = Keeper::Failure(why.to_string());
             return Ok(());
         }
+        // A spared topic must lose no record, because its configuration is about to change.
         if call.need.spared == Some(&partition.topic) {
             return Ok(());
         }
         let has_limit =
-            is_log_limit || log.budget().is_some() || config.rules.frees_space_on_full_disk;
+            counts_only_records || log.budget().is_some() || config.rules.frees_space_on_full_disk;
+        // `follows_rule_of` is true for a log whose retention runs at each roll anyway (the rule `retains_on_roll`).
         if has_limit || self.on_roll.follows_rule_of(log) {
             survey.find_expired()?;
         }
@@ -357,11 +379,13 @@ impl Reclaim {
         let memory = memory.of(log);
         survey.find_candidates(budget, memory)?;
         if &*partition.topic == OFFSETS_TOPIC {
-            // Commits compact their own log, but only once it reaches into the headroom.
-            let (bytes, clean_bytes) = (survey.state.bytes(), memory.clean_bytes());
-            // In a store it also shrinks by far more than it has grown, when the jobs of an outage are finished.
-            // A write that needs the reserve cannot leave it to obsolete commits.
+            // Commits compact this log themselves, so the planner does so only when that is overdue. `clean_bytes` is what its last pass
+            // has left.
+            let bytes = survey.state.bytes();
+            let clean_bytes = memory.clean_bytes();
+            // A write of a higher rank may need the space that obsolete commits take, however few they are.
             let is_urgent = call.need.request.rank != Rank::Plain;
+            // The size may have changed in either direction: in a store, the log shrinks a lot when a backlog of jobs is finished.
             let has_changed = || {
                 (is_urgent || bytes > budget.obsolete_commit_bytes())
                     && bytes.abs_diff(clean_bytes) > budget.roll_bytes()
@@ -399,6 +423,7 @@ impl Reclaim {
             }
             let roll_bytes = call.budget.map_or(0, Budget::roll_bytes);
             let mut take = || self.take_step(log, &state.logs[at], step, roll_bytes, memory);
+            // On a full disk, the copy of a queue's segment may use the directory's reserve.
             let taken = match (call.shortage, step) {
                 (Shortage::Disk, Step::CompactQueue(_)) => log.essential(take),
                 _ => take(),
@@ -406,6 +431,7 @@ impl Reclaim {
             match taken {
                 Ok(true) => {
                     call.has_acted = true;
+                    // Remember that this write has cost unread records: see `Call::has_losses`.
                     if let (Step::DeleteOldest(_), Some(losses)) = (step, call.need.losses) {
                         losses.note();
                     }
@@ -417,7 +443,7 @@ impl Reclaim {
                     call.may_split = false;
                     break;
                 }
-                // Other logs must not lose records in its place.
+                // Fail the write. Otherwise the next plan would delete the records of other logs because this split has failed.
                 Err(e) if matches!(step, Step::Split(..)) && e.is_io() => {
                     return Err(e.context(format_args!(
                         "cannot split a segment of {} to keep to klog.dir.max.bytes",
@@ -441,12 +467,14 @@ impl Reclaim {
         Ok(())
     }
 
+    /// Reports that a survey or a step has failed on a log, and makes the call leave that log alone.
     fn note_failure(&self, log: &Log, error: Error, call: &mut Call<'_>) {
         self.on_roll.report_failure(log, &error);
         call.failures.insert(log.partition().clone(), error);
     }
 }
 
+/// Whether a step has failed only because another thread is using the log, or has paused its cleaning.
 fn is_log_taken(error: &Error) -> bool {
     use ErrorKind::{Busy, CleanAborted, CleanPaused};
     matches!(error.kind(), Busy | CleanPaused | CleanAborted)
@@ -459,7 +487,7 @@ fn set_segment_sizes(dir: &LogDir, budget: Budget, logs: &[Arc<Log>], memory: &m
         .filter(|log| memory.is_active(log, budget.limit) && !log.config().cleanup_policy.compact)
         .count();
     let space = dir.health().space();
-    // The first argument of `set_roll_bytes` and the last of `segment_bytes` say whether the size is that of the rings.
+    // The bool in these calls selects the logs: true for the rings, false for all others.
     if memory.has_split_spent {
         space.set_roll_bytes(false, plan::segment_bytes(budget, active as u64, false));
     }
@@ -478,6 +506,7 @@ impl FreeSpace for Reclaim {
         }
         let shortage = self.shortage(&error, &need);
         if let Shortage::Limit(dir) = shortage {
+            // A change that names neither a log nor a size is given the space of a new log.
             if need.log.is_none() && need.request == Request::default() {
                 need.request = dir.health().space().new_log();
             }
@@ -504,7 +533,9 @@ impl Reclaim {
         let spaces = self.context.shared().spaces();
         loop {
             let verdict = {
+                // While muted, this thread wakes no writer that waits for space. Otherwise each failed attempt would cause the next one.
                 let (memory, _muted) = (&mut *self.memory.lock(), Waiters::mute());
+                // `withholding` keeps other writers from taking the bytes that are freed for this change.
                 match call.dir() {
                     Some(dir) => dir
                         .health()
@@ -513,6 +544,7 @@ impl Reclaim {
                     None => self.decide(&mut call, memory),
                 }
             };
+            // Let the reserves take back what was freed, before another process takes it.
             spaces.refill();
             match verdict? {
                 Verdict::Retry(rank) => {
@@ -528,7 +560,8 @@ impl Reclaim {
                 }
                 Verdict::Refuse(_) if matches!(shortage, Shortage::Disk) => return Err(error),
                 Verdict::Refuse(reason) => {
-                    // A reserve has taken what the disk had for this change, and other programs may need that.
+                    // A store's reserve has grown for this change, as far as the disk allowed. Return that space, because other programs
+                    // may need it.
                     spaces.trim();
                     // If a step has failed for lack of descriptors or of disk space, report that as the cause instead of the limit.
                     let cause = call

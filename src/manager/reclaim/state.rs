@@ -11,6 +11,7 @@ use crate::manager::for_store::keeper::StoreKeeper;
 use crate::manager::for_store::queues::Sparse;
 use crate::types::{Offset, TopicPartition};
 
+/// The logs that count against the bound, at one survey.
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) logs: Vec<LogState>,
@@ -27,12 +28,14 @@ pub(super) struct State {
 #[derive(Debug)]
 pub(super) struct LogState {
     pub(super) partition: TopicPartition,
+    /// Whether a step can run on the log now, or another thread is working on it or has paused its cleaning.
     pub(super) availability: Availability,
     /// The truncation counter. No step is taken once it has changed.
     pub(super) truncations: u64,
-    /// Without an empty active segment.
+    /// The segments, oldest first. An empty active segment is left out.
     pub(super) segments: Vec<SegmentState>,
     pub(super) slack: Slack,
+    /// Whether retention would delete a segment now.
     pub(super) has_expired: bool,
     /// The records below this offset are deleted, or consumed by all groups in `klog.retention.groups`.
     pub(super) spent_below: Offset,
@@ -56,25 +59,30 @@ pub(super) struct SegmentState {
     pub(super) end: Offset,
     pub(super) bytes: u64,
     pub(super) is_active: bool,
-    /// Known only for the segments that the planner might split.
+    /// Whether the segment can be split. It is checked only for the segments that the planner might split, and is false for all others.
     pub(super) can_split: bool,
     /// In a deleting topic, the timestamp of the first batch and the largest one.
     pub(super) times: (i64, i64),
 }
 
+/// What a compaction of a log could reach.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Table {
     /// Whether a pass may free anything.
     pub(super) has_changed: bool,
+    /// The size of the cleanable segments after the planner's last pass.
     pub(super) clean_bytes: u64,
+    /// By how much the cleanable segments have grown since.
     pub(super) dirty_bytes: u64,
-    /// The base offset of a segment of which only the start is cleanable, and the size of that part.
+    /// A segment of which only the start is cleanable: its base offset, and the size of that start. A group's position, the high watermark,
+    /// a transaction or the compaction lag holds the rest. A split would let the cleaner reach the start.
     pub(super) held: Option<(Offset, u64)>,
 }
 
 /// Why a log's records stay.
 #[derive(Clone, Debug)]
 pub(super) enum Keeper {
+    /// The slowest group in `klog.retention.groups`, and its position.
     Group(String, Offset),
     NoGroups,
     Store(StoreKeeper),
@@ -83,6 +91,7 @@ pub(super) enum Keeper {
     Tombstones(i64),
     /// With `min.compaction.lag.ms`.
     Lag(i64),
+    /// With the first offset of the open transaction.
     Transaction(Offset),
     HighWatermark,
     Commits,
@@ -100,7 +109,7 @@ pub(super) const RAISE_LIMIT: &str = "raise the limit";
 pub(super) const FREE_DISK: &str = "free space on the disk";
 
 impl Keeper {
-    /// The reason and its remedies, of which `more` is the one that adds space.
+    /// Returns the reason and its remedies as text. `more` is the remedy that adds space: `RAISE_LIMIT` or `FREE_DISK`.
     pub(super) fn describe(&self, more: &str) -> String {
         fmt::from_fn(|f| self.write(f, more)).to_string()
     }
@@ -177,8 +186,10 @@ impl State {
             .any(|log| log.availability == Availability::Busy)
     }
 
-    /// Names the largest holders of the `taken` bytes, each with its remedy.
+    /// Returns the text of a refusal. It names the one or two largest holders of the `taken` bytes, each with its remedy. A holder is a
+    /// topic, or all files other than segments. `more` is the remedy that adds space.
     pub(super) fn explain(&self, taken: u64, more: &str) -> String {
+        // For each topic, its bytes and its largest partition.
         let mut topics = BTreeMap::new();
         for log in &self.logs {
             let (bytes, largest) = topics.entry(&log.partition.topic).or_insert((0, log));
@@ -188,13 +199,15 @@ impl State {
             }
         }
         let other_file_bytes = taken.saturating_sub(topics.values().map(|(bytes, _)| bytes).sum());
+        // The holder `None` stands for the other files.
         let mut holders: Vec<_> = topics
             .into_values()
             .map(|(bytes, log)| (bytes, Some(log)))
             .chain([(other_file_bytes, None)])
             .collect();
         holders.sort_by_key(|(bytes, _)| Reverse(*bytes));
-        // Records are easier to remove than the other files, so a smaller topic is named beside those.
+        // The second holder is named if it has half the size of the first. If the first is the other files, a quarter is enough, because a
+        // topic's records are easier to remove.
         let least = holders[0].0 / if holders[0].1.is_some() { 2 } else { 4 };
         let named = holders.iter().take(2).filter(|(bytes, _)| *bytes >= least);
         let texts = named.map(|(bytes, log)| match log {

@@ -1,4 +1,5 @@
-//! Carries out the planner's steps. Each step takes the log, and then checks again that the deletion is allowed.
+//! Carries out the planner's steps. Each step takes the log, which keeps the cleaner and retention away from it. It then checks again that
+//! the deletion is allowed.
 
 use std::sync::Arc;
 
@@ -20,6 +21,9 @@ use crate::manager::dirs::{LogDir, remove_oldest};
 use crate::manager::on_roll::remove_expired;
 use crate::types::Offset;
 
+/// If a pass frees more space than this many rolls take, the next pass rolls the log without first estimating whether that pays.
+const SHRUNK_ROLLS: u64 = 4;
+
 impl Reclaim {
     /// Takes one step on a log, which the survey has `seen` in this state. Returns whether the step changed anything. Fails with BUSY or
     /// CLEAN_PAUSED if another thread has taken the log. `roll_bytes` is what the files of a new segment count for.
@@ -31,18 +35,20 @@ impl Reclaim {
         roll_bytes: u64,
         memory: &mut Memory,
     ) -> Result<bool> {
-        // A split that only prepares a compaction is skipped if it would not pay. Remembering that changes the next plan, so it counts as a
-        // change.
+        // A split can have two purposes. At `spent_bytes`, it separates spent records, which can then be deleted. At `table.held`, it
+        // separates the cleanable start of a segment, which only prepares a compaction. Skip the second kind if that compaction would free
+        // too little. Remembering this changes the next plan, so it counts as a change.
         if let Step::Split(base, position) = step
             && seen.table.and_then(|table| table.held) == Some((base, position))
             && position != seen.spent_bytes
             && !self.is_worth_splitting(log, base, position, roll_bytes, memory.of(log))?
         {
-            memory.of(log).note_live(base, position, log.now());
+            memory.of(log).note_useless_split(base, position, log.now());
             return Ok(true);
         }
         let work = self.cleaning.begin_or_fail(log.partition())?;
         log.check_open()?;
+        // Complete a swap or a truncation that has failed halfway.
         log.resume()?;
         if log.truncation_count() != seen.truncations {
             return Ok(false);
@@ -70,7 +76,8 @@ impl Reclaim {
                 if let Some(budget) = log.budget()
                     && before > budget.segment_bytes()
                 {
-                    // Each refused write would otherwise copy until the disk is full.
+                    // Check first that the disk has space for the copy of this oversized segment. Otherwise each refused write would copy
+                    // it until the disk is full.
                     health.space().probe_disk(before)?;
                 }
                 memory.has_split_spent |= position == seen.spent_bytes;
@@ -83,6 +90,7 @@ impl Reclaim {
                 }
             }
             Step::Compact => {
+                // The pass takes the log itself.
                 drop(work);
                 let mut compact = || self.compact(log, roll_bytes, memory.of(log)).map(|()| true);
                 if &*log.partition().topic == OFFSETS_TOPIC {
@@ -97,7 +105,7 @@ impl Reclaim {
             },
             Step::TrimZeros => log.spilling(|| log.trim_zeros()).map(|()| true),
             Step::DropSnapshots => {
-                // A deletion waits for this work while it holds the swap lock.
+                // `drop_snapshots` takes the swap lock. The deletion of a log holds that lock while it waits for this work.
                 drop(work);
                 self.drop_snapshots(log)
                     .map(|()| log.slack().snapshots < seen.slack.snapshots)
@@ -109,7 +117,8 @@ impl Reclaim {
     pub(super) fn drop_snapshots(&self, log: &Log) -> Result<()> {
         log.spilling(|| {
             let base = log.sync_closed_segments()?;
-            // A recovery from an older checkpoint would forget the producers whose batches are deleted.
+            // If the log has any producer, checkpoint its recovery point first. A recovery from an older one would forget the producers
+            // whose batches are deleted.
             if let Some(dir) = self.dirs.of(log)
                 && !log.producers_after(None, 1).is_empty()
             {
@@ -127,24 +136,27 @@ impl Reclaim {
     /// Compacts a table, and records in `memory` what that has freed and whether another pass can free more.
     fn compact(&self, log: &Arc<Log>, roll_bytes: u64, memory: &mut LogMemory) -> Result<()> {
         let started_at = log.now();
-        let (_, end) = Survey::new(log, Availability::Free).cleanable_end()?;
-        let is_active_cleanable = end > log.ends().0.segment_base;
+        let (_, cleanable_end) = Survey::new(log, Availability::Free).cleanable_end()?;
+        let is_active_cleanable = cleanable_end > log.ends().0.segment_base;
         let mut roll = Roll::Leave;
         if is_active_cleanable && (memory.has_shrunk() || self.is_worth_rolling(log, roll_bytes)?) {
             roll = Roll::First;
         }
         let segments_before = log.segments().len();
-        let first_dirty = self.dirs.cleaner_offset(log)?;
+        let first_dirty_before = self.dirs.cleaner_offset(log)?;
         let mut cleaned = self.compaction.compact(log, roll, None)?;
-        let closed_end = end.min(log.ends().0.segment_base);
-        // The list of segments must not outlive this statement, or the pass could not free their space.
+        // Where a complete pass ends. It never includes the active segment.
+        let closed_end = cleanable_end.min(log.ends().0.segment_base);
+        // The base offset of the last cleanable segment that is not empty. The list of segments must not outlive this statement, or the
+        // pass could not free their space.
         let last_base = (log.segments().iter())
             .rfind(|segment| segment.base_offset() < closed_end && segment.size_bytes() > 0)
             .map(|last| last.base_offset());
         if cleaned.is_none()
             && let Some(base) = last_base
         {
-            // The cleaner skips a log without new records, although its tombstones may have expired.
+            // The cleaner has skipped the log, because it has no new records. Its tombstones may have expired, though, so force a pass by
+            // treating that last segment as dirty.
             let dirty_from = base.max(log.start_offset());
             cleaned = self
                 .compaction
@@ -152,19 +164,22 @@ impl Reclaim {
         }
         let stats = cleaned.as_ref().map(|pass| pass.stats).unwrap_or_default();
         let segments = log.segments();
-        let clean = segments.iter().filter(|one| one.base_offset() < end);
+        let clean = segments
+            .iter()
+            .filter(|one| one.base_offset() < cleanable_end);
         let clean_bytes = clean.map(|segment| segment.size_bytes()).sum();
-        let has_shrunk = stats.read_bytes > stats.written_bytes + 4 * roll_bytes;
+        let has_shrunk = stats.read_bytes > stats.written_bytes + SHRUNK_ROLLS * roll_bytes;
         memory.note_pass(clean_bytes, has_shrunk);
-        // The offset map was full, or tombstones have just got a delete horizon, which may have passed already.
+        // Another pass may free more in two cases. This one has ended early, because its offset map was full. Or it has just given
+        // tombstones a delete horizon, which may have passed already.
         let needs_another_pass = cleaned.is_some_and(|pass| {
-            let has_advanced = Some(pass.end) > first_dirty;
+            let has_advanced = Some(pass.end) > first_dirty_before;
             has_advanced && (pass.end < closed_end || stats.records(Fate::KeepTombstone) > 0)
         });
         let has_changed =
             stats.read_bytes != stats.written_bytes || segments.len() < segments_before;
         if !has_changed && !needs_another_pass {
-            memory.settle(log, end, started_at)?;
+            memory.note_settled(log, cleanable_end, started_at)?;
         }
         self.remove_emptied(log)
     }
@@ -184,13 +199,13 @@ impl Reclaim {
         Ok(())
     }
 
-    /// Whether compacting the active segment too is likely to free what the roll takes. Rolls of many logs that have only live
-    /// records would use up the headroom.
+    /// Whether to roll the log before a pass, so that the active segment is compacted too. That must be likely to free the `roll_bytes`
+    /// that the new segment takes. Otherwise the rolls of many logs that have only live records would use up the headroom.
     fn is_worth_rolling(&self, log: &Arc<Log>, roll_bytes: u64) -> Result<bool> {
         if let [.., previous, active] = log.segments().as_slice()
             && previous.size_bytes() + active.size_bytes() <= log.config().roll_bytes().into()
         {
-            // The pass merges the two.
+            // The pass merges these two segments, so the log ends up with no more files than it has now.
             return Ok(true);
         }
         let Some(pass) = self.compaction.preview(log)? else {
@@ -200,8 +215,9 @@ impl Reclaim {
         // If only tombstones remain, the files of the roll are deleted again with the last of them.
         let is_emptied = log.config().delete_retention_ms == 0
             && stats.kept_records() == stats.records(Fate::KeepTombstone);
-        if frees(&stats, roll_bytes) {
-            // That estimate takes a tombstone to be as large as a value, so a few would justify a roll. Check their real size.
+        if is_estimated_to_free(&stats, roll_bytes) {
+            // `is_estimated_to_free` takes a tombstone to be as large as an average record, so a few tombstones among large values would
+            // justify a roll. Check again with the real size of those in the active segment.
             let tombstones = tombstones::bytes_from(log, log.ends().0.segment_base).unwrap_or(0);
             if stats.read_bytes + tombstones >= stats.written_bytes + roll_bytes {
                 return Ok(true);
@@ -221,12 +237,14 @@ impl Reclaim {
         roll_bytes: u64,
         memory: &LogMemory,
     ) -> Result<bool> {
+        // A split adds one segment, and the active segment must be rolled first.
         let rolls = 1 + u64::from(base == log.ends().0.segment_base);
-        // The tombstones of the earlier segments expire without the split too.
+        // The estimate below includes the tombstones of the earlier segments. They expire without the split too, so they are added to its
+        // cost.
         let cost = rolls * roll_bytes + memory.tombstone_bytes();
         match self.compaction.preview_split(log, base, position) {
             // A pass that has filled its offset map has not seen all records.
-            Ok(Some((pass, end))) => Ok(frees(&pass.stats, cost) || pass.end < end),
+            Ok(Some((pass, end))) => Ok(is_estimated_to_free(&pass.stats, cost) || pass.end < end),
             Ok(None) => Ok(false),
             // The split records the corruption for the next plan.
             Err(e) if e.is_corrupt_data() => Ok(true),
@@ -250,8 +268,8 @@ impl Reclaim {
     }
 }
 
-/// Whether a pass frees `bytes`, once the tombstones that it keeps have expired.
-fn frees(stats: &Stats, bytes: u64) -> bool {
+/// Whether a pass frees `bytes`, once the tombstones that it keeps have expired. Their size is estimated as that of an average kept record.
+fn is_estimated_to_free(stats: &Stats, bytes: u64) -> bool {
     let tombstones =
         stats.written_bytes / stats.kept_records().max(1) * stats.records(Fate::KeepTombstone);
     stats.read_bytes + tombstones >= stats.written_bytes + bytes

@@ -18,7 +18,7 @@ pub(super) struct Survey<'a> {
     config: Arc<LogConfig>,
     segments: Arc<SegmentList>,
     /// The position of the slowest group in `klog.retention.groups`.
-    hold: Option<Offset>,
+    slowest_position: Option<Offset>,
     pub(super) state: LogState,
 }
 
@@ -27,6 +27,7 @@ impl<'a> Survey<'a> {
     pub(super) fn new(log: &'a Log, availability: Availability) -> Self {
         let truncations = log.truncation_count();
         let config = log.config();
+        // The position and the name of the slowest group in `klog.retention.groups`.
         let group = log.holding_group();
         let segments = log.segments();
         let end = log.end_offset();
@@ -39,8 +40,8 @@ impl<'a> Survey<'a> {
                 can_split: false,
                 times: (i64::MIN, i64::MIN),
             });
-        let by_kind = StoreKeeper::of(log, &config, group.as_ref(), end);
-        let keeper = match (by_kind, &group) {
+        let store_keeper = StoreKeeper::of(log, &config, group.as_ref(), end);
+        let keeper = match (store_keeper, &group) {
             _ if availability == Availability::Paused => Keeper::Paused,
             _ if log.high_watermark() < end => Keeper::HighWatermark,
             _ if config.deletes_when_full() => Keeper::TooLittle,
@@ -74,7 +75,7 @@ impl<'a> Survey<'a> {
             log,
             config,
             segments,
-            hold: group.map(|(position, _)| position),
+            slowest_position: group.map(|(position, _)| position),
             state,
         }
     }
@@ -84,6 +85,7 @@ impl<'a> Survey<'a> {
         self.config.deletion.is_managed && self.config.cleanup_policy.delete
     }
 
+    /// Finds out whether a background retention pass would delete a segment.
     pub(super) fn find_expired(&mut self) -> Result<()> {
         self.state.has_expired = self.config.deletion.is_managed && {
             let config = self.config.in_background();
@@ -94,7 +96,7 @@ impl<'a> Survey<'a> {
 
     /// Finds the offset below which all records are spent.
     pub(super) fn find_spent(&mut self) {
-        let consumed = match self.hold {
+        let consumed = match self.slowest_position {
             Some(position) if self.deletes() => position,
             _ => self.log.start_offset(),
         };
@@ -114,6 +116,8 @@ impl<'a> Survey<'a> {
         let mut remaining_bytes = self.state.bytes();
         let states = self.state.segments.iter_mut();
         for (nth, (state, segment)) in states.zip(self.segments.iter()).enumerate() {
+            // The planner may want to split an oversized segment, a first segment that starts with spent records, or a segment with most of
+            // a ring's remaining bytes.
             let is_large = state.bytes > budget.segment_bytes();
             let is_candidate = is_large
                 || nth == 0 && self.state.spent_bytes > 0
@@ -121,6 +125,7 @@ impl<'a> Survey<'a> {
             remaining_bytes -= state.bytes;
             state.can_split =
                 is_candidate && !memory.is_corrupt(state.base) && segment.has_several_batches();
+            // The planner deletes the oldest segments of all rings first, so it needs their timestamps.
             if is_ring && state.bytes > 0 {
                 let last = unless_corrupt(segment.largest_timestamp().map(Some))?
                     .unwrap_or(TimestampMs::NONE);
@@ -136,14 +141,14 @@ impl<'a> Survey<'a> {
         Ok(())
     }
 
-    /// The first offset with a timestamp of the last `ms`.
+    /// The offset of the first record whose timestamp is at most `ms` old. `None` if there is none, or corruption hides it.
     fn first_newer_than(&self, ms: i64) -> Result<Option<Offset>> {
         let since = TimestampMs(self.log.now().0.saturating_sub(ms).max(0));
         let found = unless_corrupt(self.log.offset_for_timestamp(TimeTarget::At(since)))?;
         Ok(found.map(|found| found.offset))
     }
 
-    /// The position of `offset` in the segment at `base`, or 0 if it is not inside.
+    /// The byte position of `offset` in the segment at `base`, or 0 if the offset is not inside that segment.
     fn position(&self, base: Offset, offset: Offset) -> Result<u64> {
         match self.segments.floor(offset) {
             Some(segment) if segment.base_offset() == base && base < offset => {
@@ -162,36 +167,42 @@ impl<'a> Survey<'a> {
         let mut below = self.state.spent_below;
         let mut surplus = 0;
         if self.deletes() && first.end <= self.log.high_watermark() {
-            let rules = &self.config.deletion;
-            let may_expire = self.hold.is_none() || self.config.rules.has_strict_max_age;
+            // `age` and `size` are `Some` while klog has suspended that retention limit.
+            let suspended = &self.config.deletion;
+            let may_expire =
+                self.slowest_position.is_none() || self.config.rules.has_strict_max_age;
             if let Some(ms) = self.config.retention_ms
-                && rules.age.is_none()
+                && suspended.age.is_none()
                 && may_expire
             {
                 let young = self.first_newer_than(ms)?.unwrap_or(Offset::MAX);
+                // Retention by age also stops at a job that a store's queue has given up as dead.
                 let kept_from = young.min(self.log.first_dead_job());
                 if kept_from < first.end {
                     below = below.max(kept_from);
                 }
             }
             if let Some(limit) = self.config.retention_bytes
-                && rules.size.is_none()
+                && suspended.size.is_none()
                 && self.config.on_full != Some(OnFull::Refuse)
             {
                 surplus = self.state.bytes().saturating_sub(limit);
             }
         }
+        // `surplus` is the size beyond `retention.bytes`. If it covers the whole segment, retention deletes that without a split.
         let partial_surplus = if surplus < first.bytes { surplus } else { 0 };
         Ok(self.position(first.base, below)?.max(partial_surplus))
     }
 
-    /// Returns the first uncleanable offset, and that offset rounded down to a segment boundary unless it is the log end. Updates the
-    /// keeper if a transaction or the compaction lag sets that offset.
+    /// Returns two offsets. The first is the first record that compaction must not touch. The second is where a pass ends: the base offset
+    /// of that record's segment, or the log end offset if all records are cleanable.
+    ///
+    /// Updates the keeper if a transaction or the compaction lag sets the first offset.
     pub(super) fn cleanable_end(&mut self) -> Result<(Offset, Offset)> {
         let (end, watermarks) = self.log.ends();
         let stable = watermarks.last_stable_offset();
         let lag_ms = self.config.min_compaction_lag_ms;
-        let consumed = self.hold.unwrap_or(end.offset);
+        let consumed = self.slowest_position.unwrap_or(end.offset);
         let mut bound = consumed.min(watermarks.high_watermark);
         if stable < bound {
             (bound, self.state.keeper) = (stable, Keeper::Transaction(stable));
@@ -213,7 +224,9 @@ impl<'a> Survey<'a> {
         let (bound, end) = self.cleanable_end()?;
         let segments = self.state.below(end);
         let cleanable: u64 = segments.iter().map(|segment| segment.bytes).sum();
+        // The size of the cleanable start of the segment at which a pass ends.
         let held = self.position(end, bound)?;
+        // If most of the log is cleanable, it is the latest values that take the space, and not what holds the rest.
         if cleanable > self.state.bytes() / 2
             && !self.config.cleanup_policy.delete
             && self.state.availability != Availability::Paused
@@ -231,7 +244,7 @@ impl<'a> Survey<'a> {
             dirty_bytes: cleanable.saturating_sub(memory.clean_bytes()),
             held: (held > 0
                 && !memory.is_corrupt(end)
-                && !memory.is_live(end, held, self.log.now()))
+                && !memory.is_useless_split(end, held, self.log.now()))
             .then_some((end, held)),
         });
         Ok(())

@@ -1,7 +1,10 @@
 //! Keeps the relief reserve of a limit available to tombstones, whatever else has filled it.
 //!
-//! Only tombstones free a table's values, so a tombstone may be refused only because of earlier tombstones, which expire. In a
-//! directory that exceeds its limit, a tombstone that deletes a value is not refused even because of those.
+//! Only tombstones can free a table's values, so refusing them could leave the table full for ever. A tombstone may therefore be refused
+//! only because earlier tombstones take the space, since those expire.
+//!
+//! A directory may already be too large when it is opened. Its *excess* is the amount by which it is. There, a tombstone that deletes a
+//! value is not refused even because of earlier tombstones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,8 +28,10 @@ pub(super) struct TombstoneCount {
     tombstone_bytes: u64,
 }
 
-/// Lets tombstones use the excess of a directory that was opened beyond its limit, if one of these deletes a value. That reads their
-/// logs, but only until the first one does, and without the planner's lock.
+/// Lets tombstones use the directory's excess, if one of these `tombstones` deletes a value. Each item is a log and an encoded batch for
+/// it. Tombstones that delete nothing would only enlarge the directory.
+///
+/// This reads the logs, without the planner's lock. Once a deleted value is found, later calls return at once.
 pub(super) fn check_for_deleted_value(
     dir: &LogDir,
     registry: &Registry,
@@ -66,7 +71,8 @@ fn deletes_value(log: &Arc<Log>, batch: &[u8]) -> Result<bool> {
     Ok(has_value.into_values().any(|has| has))
 }
 
-/// Renews the reserve for tombstones that no step can make fit. Returns whether they have gained space in `dir`, which has these `logs`.
+/// Gives tombstones a new reserve on top of what `dir` now holds apart from tombstones. It is the last resort before a tombstone is
+/// refused. `logs` are the logs of `dir`. Returns whether tombstones have gained space.
 pub(super) fn renew_reserve(dir: &LogDir, logs: &[Arc<Log>], memory: &mut Memory) -> bool {
     let mut bytes = 0;
     for log in logs

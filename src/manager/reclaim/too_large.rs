@@ -15,6 +15,7 @@ use crate::manager::dirs::LogDir;
 /// Fails with RECORD_LIST_TOO_LARGE if a large write would not fit in `dir` even if its logs had no records.
 pub(super) fn check(dir: &LogDir, state: &State, need: &Need<'_>) -> Result<()> {
     let space = dir.health().space();
+    // Only a write to a log of this directory is checked, and only if it does not ask for a margin of free space besides its bytes.
     let is_write = need.request.margin == 0 && need.log.is_some_and(|log| dir.holds(log));
     // For a small write the other files are at fault, and the refusal names them.
     let budget = match space.budget() {
@@ -23,11 +24,12 @@ pub(super) fn check(dir: &LogDir, state: &State, need: &Need<'_>) -> Result<()> 
     };
     let path_of = |log: &LogState| dir.partition_path(&log.partition);
     let logs: BTreeMap<_, _> = state.logs.iter().map(|log| (path_of(log), log)).collect();
-    // The most bytes of a file that would remain, where `u64::MAX` stands for all of it.
+    // Returns how many bytes of a file would remain at most if all records were deleted. `u64::MAX` stands for the whole file, and `None`
+    // for a file that would be deleted.
     let lasting = |path: &Path| {
         let parent = path.parent()?;
         if parent == dir.path() {
-            // The request includes the journal.
+            // The journal is left out here, because `with_reused` below adds what the write needs of it to the request.
             (!path.ends_with(journal::FILE)).then_some(u64::MAX)
         } else {
             lasting_bytes(logs.get(parent)?, path, budget)

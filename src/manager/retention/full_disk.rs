@@ -14,10 +14,11 @@ use crate::types::{Offset, TimestampMs};
 /// What one operation has done to free space.
 #[derive(Default)]
 struct Freed {
+    /// Whether an attempt has failed for lack of space.
     was_full: bool,
     deleted: Deleted,
     /// How often it has tried to move an index into memory.
-    borrowed: usize,
+    spill_attempts: usize,
 }
 
 impl Freed {
@@ -28,7 +29,8 @@ impl Freed {
 }
 
 impl Retention {
-    /// Deletes the expired segments of a log, which `attempt` does if there is space for a checkpoint.
+    /// Deletes the expired segments of a log by calling `attempt`, which needs space for a checkpoint. While it lacks space, frees some and
+    /// calls it again.
     pub(super) fn retain_freeing_space(
         &self,
         log: &Log,
@@ -42,7 +44,7 @@ impl Retention {
                     Err(e) if e.is_no_space() && self.free_more(log, limit()?, freed)? => {}
                     deleted => {
                         freed.add(deleted?);
-                        // Ordinary retention keeps an active segment whose records are all deleted.
+                        // Ordinary retention keeps an active segment whose records are all deleted. On a full disk, remove that too.
                         if self.is_full(log) && config.forbids_deletion().is_none() {
                             freed.add(remove_oldest(log, log.start_offset())?.unwrap_or_default());
                         }
@@ -53,7 +55,8 @@ impl Retention {
         })
     }
 
-    /// Raises the log start offset to `target`, which `attempt` does if there is space for a checkpoint.
+    /// Raises the log start offset to `target` by calling `attempt`, which needs space for a checkpoint. While it lacks space, frees some
+    /// and calls it again. Returns the new log start offset.
     pub(super) fn delete_records_freeing_space(
         &self,
         log: &Log,
@@ -68,6 +71,7 @@ impl Retention {
                     return Err(error);
                 }
                 let first = log.segments().first().map(|first| first.base_offset());
+                // Removing whole segments has already raised the log start offset far enough.
                 if first >= Some(target) {
                     break;
                 }
@@ -85,7 +89,8 @@ impl Retention {
         self.dirs.of(log).is_some_and(|dir| dir.health().is_full())
     }
 
-    /// Runs a deletion. If the disk was full, releases the space at once and writes what had to wait.
+    /// Runs `delete`, and then cleans up after a full disk: removes the deleted files without delay, and writes the spilled files and the
+    /// checkpoint that had no space.
     fn run_deletion<T>(
         &self,
         log: &Log,
@@ -96,16 +101,16 @@ impl Retention {
         let Some(dir) = self.dirs.of(log).filter(|dir| dir.is_online()) else {
             return outcome;
         };
-        let mut settled = Ok(());
+        let mut cleaned_up = Ok(());
         if self.is_full(log) || log.has_spilled_files() {
-            settled = log
+            cleaned_up = log
                 .remove_due(TimestampMs(i64::MAX))
                 .and(log.try_write_spilled());
         }
         if freed.was_full && freed.deleted.segments > 0 {
-            settled = settled.and_then(|()| self.dirs.checkpoint(dir, Urgency::BeforeAppend));
+            cleaned_up = cleaned_up.and_then(|()| self.dirs.checkpoint(dir, Urgency::BeforeAppend));
         }
-        outcome.and_then(|value| settled.map(|()| value))
+        outcome.and_then(|value| cleaned_up.map(|()| value))
     }
 
     /// Takes the next step that frees space, deleting no record at or above `limit`. Returns false if none is left.
@@ -120,7 +125,9 @@ impl Retention {
             freed.add(deleted);
             return Ok(true);
         }
-        freed.borrowed += 1;
-        Ok(freed.borrowed <= BORROWED_MAX && log.borrow_space()?)
+        freed.spill_attempts += 1;
+        // `borrow_space` spills one file, and returns false if there is none. The attempts are limited, because another process may take
+        // whatever is freed.
+        Ok(freed.spill_attempts <= BORROWED_MAX && log.borrow_space()?)
     }
 }

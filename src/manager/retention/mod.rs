@@ -13,6 +13,9 @@
 //!
 //! Steps 3 and 5 each hold the flush lock and the append lock; step 4 holds neither. On a full disk, and in an
 //! appending thread, segments are instead removed directly, oldest first.
+//!
+//! A log is *managed* if the passes over all logs include it. Its cleaning is excluded either by *work*, which takes the log as a cleaner
+//! pass does, or by a *pause*.
 
 mod full_disk;
 mod truncate;
@@ -57,7 +60,8 @@ pub struct Retained {
     pub log_end: Offset,
 }
 
-/// Keeps the cleaner away from a log. An append that needs retention waits for the end of work, but not for the end of a pause.
+/// Keeps the cleaner away from a log. The two kinds differ for an append that needs retention: it waits for work to end, but not for a
+/// pause.
 #[expect(dead_code, reason = "the guards are only dropped")]
 enum CleanerGuard<'a> {
     Work(Work<'a>),
@@ -94,7 +98,8 @@ impl Retention {
         self.retain_in_background(&self.registry.logs(), pass, |log| {
             let config = log.config();
             let (partition, is_prompt) = (log.partition(), config.rules.has_prompt_upkeep);
-            // The cleaner runs the retention of compacted logs, but a long pass over another log would delay that.
+            // The cleaner runs the retention of compacted logs. A long pass over another log would delay that, so a log with prompt upkeep
+            // and `delete` in its policy is handled here too.
             let is_left_to_cleaner =
                 config.cleanup_policy.compact && !(is_prompt && config.cleanup_policy.delete);
             if !config.deletion.is_managed || is_left_to_cleaner {
@@ -108,7 +113,8 @@ impl Retention {
         })
     }
 
-    /// One pass over logs with the rule `retains_on_roll`. Their files are removed at once.
+    /// One pass over logs with the rule `retains_on_roll`, whose retention runs after each roll. Their files are removed at once, without
+    /// `file.delete.delay.ms`.
     pub(super) fn retain_promptly(&self, logs: &[Arc<Log>]) -> Result<()> {
         let retained = self.retain_in_background(logs, Pass::Apply, |log| {
             self.cleaning.begin(log.partition())
@@ -146,8 +152,10 @@ impl Retention {
         outcomes.into_iter().map(|(_, outcome)| outcome).collect()
     }
 
-    /// Runs retention on the logs for which `admit` returns limits and a guard against the cleaner. It first raises all their start offsets
-    /// and then deletes the segments, so that one checkpoint per directory covers them.
+    /// Runs retention on `logs`, and returns the outcomes in their order. For each log, `admit` returns the configuration with the limits
+    /// to apply and a guard against the cleaner, or `None` to skip the log.
+    ///
+    /// It first raises all log start offsets and then deletes the segments, so that one checkpoint per directory covers them.
     fn retain_each<'a, G>(
         &self,
         logs: &'a [Arc<Log>],
@@ -162,12 +170,14 @@ impl Retention {
                 Ok(None) => continue,
                 Ok(Some((config, _guard))) if pass == Pass::DryRun => preview(log, &config),
                 Ok(Some((config, guard))) => {
+                    // Steps 2 and 3. `Ok(true)` means that segments have expired.
                     let begun = log.spilling(|| log.begin_retention_under(&config));
                     if matches!(begun, Ok(true)) {
                         raised.push((index, log, config, guard));
                         continue;
                     }
-                    // Nothing has expired, or the log failed. Its checkpoint would not cover the logs that follow.
+                    // Nothing has expired, or the log has failed. It gets its own `checkpointed` list: a checkpoint that it writes now
+                    // would lack the start offsets that are raised later in this loop.
                     self.finish(log, &config, begun, &RefCell::default())
                 }
                 Err(e) => Err(e),
@@ -183,8 +193,11 @@ impl Retention {
         outcomes.into_iter().map(without_index).collect()
     }
 
-    /// Deletes the segments below the start offset of a log whose retention has `begun`. `checkpointed` lists the directories that have
-    /// stored that offset already. On a full disk, frees space and begins again. `begun` holds whether any segment has expired.
+    /// Steps 4 and 5 for one log: stores its start offset, and deletes the segments below it. On a full disk, frees space and starts again
+    /// at step 2.
+    ///
+    /// `begun` is the result of steps 2 and 3: whether any segment has expired. `checkpointed` lists the directories whose checkpoint this
+    /// pass has already written.
     fn finish<'s>(
         &'s self,
         log: &Log,
@@ -211,6 +224,7 @@ impl Retention {
         log.end_retention();
         let deleted = deleted?;
         if deleted.segments > 0 {
+            // If the log was uncleanable, the corrupt segment may be gone now, so the cleaner may try again.
             self.cleaning.segments_deleted(log.partition());
         }
         self.limit_warnings.check_limits(log);
@@ -218,6 +232,7 @@ impl Retention {
     }
 }
 
+/// What retention would do to the log under the limits of `config`.
 fn preview(log: &Log, config: &LogConfig) -> Result<Retained> {
     let expired = log.expired_under(config)?;
     let deleted = Deleted {

@@ -3,6 +3,9 @@
 //! The checkpoints are lowered before a log is truncated. Beyond the new end, a recovery point would cover records that are
 //! appended later, and a log start offset would make the next load drop all remaining records. Likewise the log start offset
 //! is stored before records are deleted, because readers treat them as deleted from then on.
+//!
+//! A log's *future log* is the copy that a move is building in another directory. To *restart* a log is to empty it, so that it continues
+//! at a given offset.
 
 use std::sync::Arc;
 
@@ -19,11 +22,13 @@ use crate::types::Offset;
 pub(in crate::manager) enum PartialBatch {
     /// It removes the whole batch, as Kafka does.
     Remove,
+    /// It fails, and removes no record.
     Refuse,
 }
 
 impl PartialBatch {
-    /// A replica can fetch the earlier records of the batch again. Any other log would lose them.
+    /// A replica, which is a log whose high watermark the caller sets, can fetch the earlier records of the batch again. Any other log
+    /// would lose them, so it refuses, unless the program has asked for Kafka's semantics.
     pub(in crate::manager) fn default_for(log: &Log) -> Self {
         if log.is_watermark_manual() || log.config().rules.has_kafka_semantics {
             Self::Remove
@@ -41,7 +46,8 @@ impl Retention {
         target: Offset,
         partial: PartialBatch,
     ) -> Result<bool> {
-        // At or beyond the log end no record is removed, so no checkpoint has to be lowered.
+        // This call handles a `target` at or beyond the log end, and returns true if it was one. No record is removed then, so no
+        // checkpoint has to be lowered.
         if log.truncate_beyond_end(target)? {
             return Ok(false);
         }
@@ -100,7 +106,8 @@ impl Retention {
             self.lower_cleaner_offset(log, target)?;
             self.empty_if_start_above(log, start.map_or(target, |start| start.min(target)))?;
             self.restart(log, target, || log.truncate_fully(target, start))?;
-            // A start above the new segment's base needs an entry. Written any earlier, it would have hidden some of the old records.
+            // A log start offset above the new segment's base must be checkpointed. Doing so before the truncation would have hidden some
+            // of the old records.
             match self.dirs.of(log) {
                 Some(dir) if start > Some(target) => self.dirs.checkpoint_starts(dir),
                 _ => Ok(()),
@@ -161,6 +168,7 @@ impl Retention {
     fn raise_starts(&self, targets: &[(&Arc<Log>, Offset)]) -> Result<()> {
         let mut limits = Vec::new();
         for &(log, target) in targets {
+            // A checkpoint file cannot hold a topic name with white space.
             if !can_name(&log.partition().topic) {
                 return Err(Error::new(
                     ErrorKind::InvalidTopic,
@@ -170,7 +178,7 @@ impl Retention {
                     ),
                 ));
             }
-            // The checkpoint entry must not outlive the log.
+            // Make a new log's directory durable first. Otherwise power loss could leave a checkpoint entry without its log.
             log.sync_if_new()?;
             limits.push((log, Limit::StartAtLeast(target)));
         }
@@ -211,7 +219,8 @@ impl Retention {
         })
     }
 
-    /// Changes where logs of one directory start or end, after checkpointing offsets that are safe both before and after the change.
+    /// Runs `change`, which moves the start or the end of logs in one directory. First checkpoints offsets that are safe both before and
+    /// after it. Each log's `Limit` says where its start or end is going.
     fn change<T>(
         &self,
         limits: &[(&Arc<Log>, Limit)],
