@@ -1,4 +1,6 @@
 //! The methods of [`Manager`], other than opening and the periodic tasks. The parts do the work.
+//!
+//! Many methods end with `sweep().after(outcome)`. That removes the deleted files whose delay has passed, and returns `outcome` unchanged.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -52,6 +54,7 @@ impl Manager {
         self.registry.unknown(partition, message)
     }
 
+    /// Lets a reader of a whole topic list its partitions, and notice when they change.
     pub(crate) fn catalog(&self) -> Arc<dyn Catalog> {
         self.registry.clone()
     }
@@ -211,7 +214,7 @@ impl Manager {
         go_on: impl FnMut() -> Result<()>,
     ) -> Result<()> {
         let moved = self.lifecycle.move_log(log, to, go_on);
-        // Retention has skipped the log meanwhile.
+        // Retention has skipped the log during the move. If the log is now too large, the next append must wait for retention.
         log.check_size(&log.config());
         self.sweep().after(moved)
     }
@@ -263,6 +266,7 @@ impl Manager {
         self.context.check_writable()?;
         let logs = self.logs().into_iter();
         let (unsynced, synced): (Vec<_>, Vec<_>) = logs.partition(|log| log.needs_flush());
+        // `flush_each` overlaps the syncs of its logs, which only pays for those that have something to sync.
         Log::flush_each(&unsynced, Log::flush)
             .and(super::registry::for_each(synced, |log| log.flush()))
     }
@@ -272,6 +276,7 @@ impl Manager {
     pub fn checkpoint(&self) -> Result<()> {
         self.context.check_writable()?;
         self.sweep().after(());
+        // A summary stores the indexes and producers of a large active segment, so that recovery can skip its synced part.
         self.logs().iter().for_each(|log| log.summarize());
         let written = self.dirs.checkpoint_all(Urgency::Now);
         self.fold_group_files();
@@ -295,8 +300,9 @@ impl Manager {
                 self.dirs.deletions().remove_inherited(&self.context);
             }
         }
-        // A command may have opened only some of the log directories, and must not create a second offsets log.
-        // One that works on some logs may be changing a backup, whose offsets log must remain a prefix of its source.
+        // The offsets of consumers in other processes are copied into the offsets log, except in two cases. If there is no offsets log,
+        // none is created, because a command may not have been given the directory that holds it. And a command that works on selected logs
+        // may be changing a backup, whose offsets log must remain a prefix of its source.
         if !self.context.shared().is_for_some_logs() && self.groups.has_offsets_log() {
             self.fold_group_files();
             for offsets in self.groups.take_due_at_close() {
@@ -304,11 +310,13 @@ impl Manager {
                     .essential(|| self.compaction.compact_now(&offsets));
             }
         }
+        // This frees the space that the logs need for their last producer snapshots.
         self.reclaim.before_close();
         self.sweep().after(());
         if self.context.check_writable().is_ok() {
             self.context.shared().spaces().refill();
-            // The first call only resets the peak size of the store, so trimming takes two.
+            // `trim` shrinks the reserve of a store to what it has needed since the previous call. So the first call only resets that peak,
+            // and the second one shrinks the reserve.
             (0..2).for_each(|_| self.context.shared().spaces().trim());
         }
         self.lifecycle.close()
@@ -340,6 +348,7 @@ impl Manager {
     /// the changes are made or none. INVALID_CONFIG for keys that cannot be changed while logs are open.
     pub fn set_config(&self, changes: &ConfigSet) -> Result<()> {
         let changed = self.topics.set_config(changes);
+        // The lock keeps a concurrent change from being overwritten here with an older configuration.
         let _latest = self.topics.block_changes();
         self.sweep().reconfigure(&self.config());
         changed
@@ -608,7 +617,7 @@ impl Manager {
                 format!("the cleaning of {partition} cannot be resumed, because it is not paused");
             return Err(Error::invalid_argument(text).in_partition(partition.partition));
         }
-        // Retention has skipped the log meanwhile.
+        // Retention has skipped the log during the pause. If the log is now too large, the next append must wait for retention.
         log.check_size(&log.config());
         Ok(())
     }
@@ -664,7 +673,8 @@ impl Manager {
         loop {
             let dir_before = log.dir();
             let position = self.groups.committed_offset(log, group)?;
-            // The owner may have moved a consumer's log, and its group files with it.
+            // The owner may have moved a consumer's log, and with it the files that hold the positions. A refresh finds the new directory,
+            // and the loop then reads the position again.
             if log.has_read_only_manager()
                 && self.dirs.all().len() > 1
                 && !exists(self.context.fs(), &dir_before)?
@@ -701,8 +711,9 @@ impl Manager {
     ) -> Result<Cursor> {
         let mut cursor = self.claim_group(log, group, reset, options)?;
         let position = cursor.position();
+        // `removed` describes the last time that compaction removed tombstones. The cursor itself watches for later removals.
         let removed = cursor.watch_tombstones(group)?;
-        // At offset 0 the group has read no value yet.
+        // A group at offset 0 has read no value yet, so it cannot have missed the deletion of one.
         if position > Offset::ZERO
             && let Some(error) = self
                 .groups
@@ -728,6 +739,7 @@ impl Manager {
         reset: OffsetReset,
         options: CursorOptions,
     ) -> Result<Cursor> {
+        // The owner may have created the offsets log after this consumer was opened.
         if self.groups.lacks_offsets_log() {
             self.refresh()?;
         }
@@ -744,6 +756,7 @@ impl Manager {
     ) -> Result<()> {
         let create =
             |partition: &_, overrides: &_| self.get_or_create_internal(partition, None, overrides);
+        // This must precede the commit, which would otherwise hide from the group that compaction has removed tombstones.
         self.groups.recall_tombstones(log, group);
         let commit_and_compact = || {
             if let Some(offsets) = self.groups.commit(log, group, offset, durability, create)? {

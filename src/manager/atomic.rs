@@ -1,6 +1,9 @@
 //! Atomic writes. Each thread validates and encodes its own, and the leader of the directory's queue stores all that wait.
 //!
 //! A `Refusal` is the error of an attempt, with the space that it needed. Its `at` holds two indexes: of the write, and of the item in it.
+//!
+//! Every write starts at `Rank::Plain`. If it finds no space, it may get a higher rank. A directory with a size limit keeps a *relief
+//! reserve* for writes that lead to free space, such as tombstones.
 
 use std::sync::Arc;
 
@@ -26,12 +29,14 @@ impl Manager {
             (item.part.result, item.part.rank) = (None, Rank::Plain);
         }
         self.context.check_writable()?;
+        // This tracks, across all attempts, whether unread records were deleted to free space for this write.
         let losses = Losses::after(batch.admitted);
         let admitted_rank = batch.admitted.map(|write| write.rank);
         while let Err(Refusal { error, at, request }) = self.try_write(items) {
             let at = at.map(|(_, item)| item);
             let item = &items[at.unwrap_or(0)];
-            // The next attempt evaluates the condition again.
+            // Another write or a change of the log may have made the result of the key condition stale. The next attempt evaluates it
+            // again.
             if item.key.is_some() && error.kind() == ErrorKind::WouldBlock {
                 continue;
             }
@@ -52,8 +57,8 @@ impl Manager {
         Ok(())
     }
 
-    /// Makes one attempt to store all `batches`, each of which has items, or none. The conditions of each see the earlier ones.
-    /// It frees no space. A refusal is `at` a batch and one of its items.
+    /// Makes one attempt to store all `batches`, or none. No batch may be empty. The conditions of each batch see the records of the
+    /// earlier ones. This frees no space. The `at` of a refusal holds the index of the batch, and that of the item in it.
     pub(crate) fn write_together(&self, batches: &mut [&mut WriteBatch]) -> Outcome<()> {
         self.context.check_writable()?;
         let counts: Vec<_> = batches.iter().map(|batch| batch.len()).collect();
@@ -80,7 +85,8 @@ impl Manager {
         })
     }
 
-    /// If the caller has seen a record of an atomic write, all its records are visible when this returns. It waits for no I/O.
+    /// Waits until no atomic write is halfway through making its records visible. So if the caller has seen one record of a write, it sees
+    /// all of them afterwards. This waits for no I/O.
     pub(crate) fn await_publishing(&self) {
         for dir in self.dirs.all() {
             dir.health().await_publishing();
@@ -90,9 +96,11 @@ impl Manager {
     /// Runs the work that a stored write has made due. The caller holds no lock of the manager.
     fn finish_write(&self, items: &mut [Item]) {
         if items.iter().any(|item| item.commit.is_some()) {
+            // A commit may release records for deletion, so the writers that wait for space check again.
             self.context.shared().spaces().waiters().wake();
         }
         for item in items {
+            // This runs what follows any append: the upkeep after a roll, and the warning about expired records.
             item.part.finish();
             if let Some(offsets) = item.commit.as_mut().and_then(|commit| commit.due.take()) {
                 self.context
@@ -128,13 +136,14 @@ impl Manager {
             if matches!(next_rank, Some(Rank::Relief { .. }))
                 && (admitted_rank.is_some() || advances_holding_group(items))
             {
-                // It frees records even if its keys are absent.
+                // This write is known to free records, even if the keys that it deletes are absent. The space accounting must learn that.
                 log.dir_health().space().note_freed_record();
             }
             if let Some(next_rank) = next_rank.filter(|rank| *rank != Rank::Plain) {
                 return Ok(next_rank);
             }
         }
+        // `own_bytes` is the part of the request that counts against the log's own limit.
         let is_topic_limit = matches!(error.bound(), Some(SpaceBound::Topic(_)));
         let own_bytes = if is_topic_limit { request.bytes } else { 0 };
         let mut tombstones = Vec::new();
@@ -148,7 +157,8 @@ impl Manager {
         };
         let freed = self.reclaim.on_roll().free_space(error, need);
         if freed.is_err() {
-            // The program may wait for space on any log of the write.
+            // The program may wait for space on any log of the write. So each log remembers the request, for which space must then be
+            // freed.
             for item in items {
                 let commit = item.commit.as_ref();
                 let awaited_log = commit.map_or(&item.part.log, |commit| &commit.log);
@@ -164,17 +174,17 @@ impl Manager {
 
     /// Makes one attempt: prepares the items, queues them in their log directory, and waits until they are stored or refused.
     fn try_write(&self, items: &mut Vec<Item>) -> Outcome<()> {
-        let mut home = None;
+        let mut write_dir = None;
         // Commits come last, so that an invalid write creates no offsets log.
         for is_commit_round in [false, true] {
             for (at, item) in items.iter_mut().enumerate() {
                 if item.commit.is_some() == is_commit_round {
-                    self.with_rank(item.part.rank, || self.prepare_item(item, &mut home))
+                    self.with_rank(item.part.rank, || self.prepare_item(item, &mut write_dir))
                         .map_err(|e| Refusal::of((0, at), e))?;
                 }
             }
         }
-        let Some(dir) = home else { return Ok(()) };
+        let Some(dir) = write_dir else { return Ok(()) };
         match dir.writes().submit(items, |all| self.lead(dir, all))? {
             // A log has moved meanwhile.
             Err(refusal) if refusal.error.kind() == ErrorKind::LogDirNotFound => {
@@ -193,19 +203,25 @@ impl Manager {
         }
     }
 
-    /// Does the part of the write that needs no lock. `home` is the log directory of the earlier items.
-    fn prepare_item<'m>(&'m self, item: &mut Item, home: &mut Option<&'m LogDir>) -> Result<()> {
+    /// Does the work for one item that needs no lock: finds the offsets log of a commit, encodes an append, or evaluates a key condition.
+    /// `write_dir` is the log directory of the whole write. The first item sets it, and an item in another directory fails.
+    fn prepare_item<'m>(
+        &'m self,
+        item: &mut Item,
+        write_dir: &mut Option<&'m LogDir>,
+    ) -> Result<()> {
         if let Some(commit) = &item.commit {
             let consumed_dir = self.dir_of(&commit.log)?;
             let create = |partition: &_, overrides: &_| {
                 self.get_or_create_internal(
                     partition,
-                    Some(home.unwrap_or(consumed_dir)),
+                    Some(write_dir.unwrap_or(consumed_dir)),
                     overrides,
                 )
             };
             item.part.log = self.groups.offsets_log_for(commit, create)?;
-            // The consumed records must be durable before their commit. The journal of the commit's own directory may ensure that.
+            // The consumed records must be durable before their commit. They need no flush if they are in the journal of the same directory
+            // as the commit.
             let is_journaled = consumed_dir.holds(&item.part.log)
                 && commit.log.published().is_journaled_below(commit.offset);
             if !is_journaled {
@@ -213,7 +229,7 @@ impl Manager {
             }
         }
         let dir = self.dir_of(&item.part.log)?;
-        let first = *home.get_or_insert(dir);
+        let first = *write_dir.get_or_insert(dir);
         if !std::ptr::eq(first, dir) {
             return Err(Error::invalid_argument(format!(
                 "{} is in {} and other logs of this write are in {}, but an atomic write covers one log directory; move the log",
@@ -244,19 +260,21 @@ impl Manager {
         })
     }
 
-    /// Stores the waiting writes in as few groups as the size limits of their logs allow.
+    /// Does the leader's work: stores the waiting writes, in as few groups as the size limits of their logs allow.
     fn lead(&self, dir: &LogDir, mut all: Vec<QueuedItems>) {
         while !all.is_empty() {
             let later = all.split_off(group_len(&all));
             for item in all.iter().flat_map(|queued| &queued.write) {
-                // The previous group may have rolled the log after this write was prepared.
+                // The previous group may have rolled the log after this write was prepared. Retention may then have to run first, to keep
+                // the size limit.
                 item.part.log.retain_if_urgent();
             }
             self.store_group(dir, std::mem::replace(&mut all, later));
         }
     }
 
-    /// Stores writes together. A write may be refused only because of the others, so it is then tried alone.
+    /// Stores writes together, and hands each its outcome. A write may be refused only because of the others. So a refused write is taken
+    /// out and later tried alone. If the refusal names no write, all are tried alone.
     fn store_group(&self, dir: &LogDir, mut all: Vec<QueuedItems>) {
         let mut alone = Vec::new();
         while all.len() > 1 {
@@ -288,8 +306,10 @@ impl Manager {
             .flat_map(|queued| &queued.write)
             .map(|item| item.part.rank);
         let rank = ranks.min().unwrap_or_default();
+        // `committing` encodes the commits, and runs the closure while no consumed log can be truncated.
         self.groups.committing(all, |all| {
-            // Each batch is a write of its own. Its origin is the queued write and the first item there.
+            // A queued write may consist of several `WriteBatch`es, which the log layer treats as separate writes. For each, `origins`
+            // holds the index of its queued write and of its first item there, to translate the position of a refusal.
             let mut origins = Vec::new();
             let mut batches = Vec::new();
             for (index, queued) in all.iter_mut().enumerate() {
@@ -328,13 +348,15 @@ fn group_len(all: &[QueuedItems]) -> usize {
     all.len()
 }
 
+/// The items that append records, as opposed to commits and conditions.
 fn appends(items: &[Item]) -> impl Iterator<Item = &Item> {
     items
         .iter()
         .filter(|item| item.commit.is_none() && item.builder.record_count() > 0)
 }
 
-/// The rank of a write that appends only tombstones, or advances a group that holds records. `None` for any other write.
+/// The higher rank that a write gets because it leads to free space: it appends only tombstones, or it advances a group that keeps records
+/// from being deleted. `None` for any other write.
 fn relief_rank(items: &[Item]) -> Option<Rank> {
     if appends(items).all(|item| item.part.only_deletes()) {
         return Some(Rank::Relief { loan: 0 });

@@ -44,15 +44,19 @@ pub(super) enum Availability {
 #[derive(Debug)]
 pub(super) struct Cleaning {
     context: Arc<Context>,
+    /// For each log, whether it is free, has running work, or is paused.
     states: Mutex<States>,
+    /// Notified when work or a pause ends.
     changed: Condvar,
-    /// The threads that have a [`Work`] or a [`Paused`] of each log. Unlike the program's own pause, these end by themselves.
+    /// The threads that hold each log. Such a hold ends by itself, so it is worth waiting for. The program's own pauses are not listed
+    /// here.
     users: Mutex<BTreeMap<TopicPartition, Vec<ThreadId>>>,
     /// How often the program has paused each log. `states` counts these pauses too. Locked before `states`.
     program_pauses: Mutex<BTreeMap<TopicPartition, u32>>,
     /// The logs that a move has paused.
     moving: Mutex<BTreeSet<TopicPartition>>,
-    /// The work that uses the headroom of each directory with a size limit.
+    /// For each directory with a size limit, the work that is using its headroom to rewrite segments, and the thread that runs it. Only one
+    /// at a time may.
     rewrites: Mutex<BTreeMap<PathBuf, (ThreadId, Arc<Watch>)>>,
     /// The logs on which a pass failed, and why. The cleaner skips them until they are compacted explicitly.
     uncleanable: Mutex<BTreeMap<TopicPartition, Error>>,
@@ -93,6 +97,7 @@ impl Cleaning {
         self.throttle.load_full()
     }
 
+    /// Records that the manager has background threads, which `wake` wakes.
     pub(super) fn link_threads(&self, wake: &Arc<Bell>) {
         *self.threads.lock() = Arc::downgrade(wake);
     }
@@ -109,6 +114,7 @@ impl Cleaning {
         wake.inspect(|wake| wake.ring());
     }
 
+    /// Returns whether `Self::request_turn` was called since the last call.
     pub(super) fn take_turn_request(&self) -> bool {
         self.is_turn_requested.swap(false, Ordering::SeqCst)
     }
@@ -142,8 +148,8 @@ impl Cleaning {
         (thread != ThreadId::current()).then_some(watch)
     }
 
-    /// Waits for a change, unless the work on all of these logs has ended. Their passes lose the throttle, which must not
-    /// delay a writer.
+    /// Waits until the state of some log changes, or for `WAIT`. Returns at once if all of `logs` are free. The passes that run on them are
+    /// no longer throttled, because a writer is waiting for them.
     pub(super) fn wait_for_any(&self, logs: &[TopicPartition]) {
         let mut states = self.states.lock();
         for watch in logs.iter().filter_map(|log| states.running(log)) {
@@ -163,6 +169,7 @@ impl Cleaning {
         Ok(())
     }
 
+    /// Records that this thread holds the log, and returns the thread's id for `Self::remove_user`.
     fn add_user(&self, partition: &TopicPartition) -> ThreadId {
         let user = ThreadId::current();
         let mut all = self.users.lock();
@@ -207,8 +214,9 @@ impl Cleaning {
         Work::begin(self, &mut self.states.lock(), partition)
     }
 
-    /// As [`Self::begin_if_free`], but first aborts the work of another thread, and waits for that and for brief pauses. Returns `None` if
-    /// the program or a move has paused the log, because that may last for any time.
+    /// As `Self::begin_if_free`, but first aborts the work of another thread, and waits until other threads have released the log. Returns
+    /// `None` if the program or a move has paused the log, because that may last for any time. A thread that already holds a log does not
+    /// wait.
     pub(super) fn begin_urgently<'a>(&'a self, partition: &'a TopicPartition) -> Option<Work<'a>> {
         let may_wait = !self.is_held_by_caller();
         let mut states = self.states.lock();
@@ -340,6 +348,7 @@ impl Cleaning {
             .in_partition(partition.partition)
     }
 
+    /// The progress of the log's running pass, if there is one.
     pub(super) fn progress(&self, partition: &TopicPartition) -> Option<Progress> {
         let running = self.states.lock().running(partition);
         running.map(|watch| watch.progress())
@@ -430,7 +439,8 @@ impl<'a> Work<'a> {
         &self.watch
     }
 
-    /// Takes the headroom of `dir` until this work ends, once no other work has it. `check` can end the wait.
+    /// Waits until no other work uses the headroom of `dir`, and reserves it until this work ends. `check` is called during the wait, and
+    /// its error is returned.
     pub(super) fn take_headroom(&self, dir: &Path, check: impl Fn() -> Result<()>) -> Result<()> {
         let Some(cleaning) = self.cleaning else {
             return Ok(());
@@ -441,7 +451,7 @@ impl<'a> Work<'a> {
             let mut rewrites = cleaning.rewrites.lock();
             let holder = rewrites.entry(dir.to_owned()).or_insert_with(own).0;
             drop(rewrites);
-            // An aborted pass ends before it writes.
+            // An aborted pass needs no headroom, because it ends before it writes.
             if holder == self.user || self.watch.is_aborted() {
                 return Ok(());
             }
@@ -474,7 +484,7 @@ impl Drop for Work<'_> {
     }
 }
 
-/// Resumes when dropped, however the change ended (KAFKA-15082).
+/// A pause of a log's cleaning, which ends when this is dropped. So a change that fails cannot leave the log paused (KAFKA-15082).
 pub(super) struct Paused<'a>(&'a Cleaning, &'a TopicPartition, ThreadId);
 
 impl Drop for Paused<'_> {

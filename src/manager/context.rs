@@ -30,12 +30,13 @@ pub enum Access {
 
 #[derive(Debug)]
 pub(super) struct Context {
+    /// The file system that the parts use. It wraps `pool`, and enforces the size limits, or rejects writes in a read-only manager.
     fs: Arc<dyn FileSystem>,
     /// The file system that the manager was given.
     disk: Arc<dyn FileSystem>,
     /// The descriptor pool beneath `fs`.
     pool: Arc<PooledFs>,
-    /// Only a read-only manager has one, because another process removes its files.
+    /// Closes the open files that another process has removed, so that their space is freed. Only a read-only manager has one.
     unlink_watch: Mutex<Option<UnlinkWatch>>,
     clock: Arc<dyn Clock>,
     access: Access,
@@ -110,14 +111,15 @@ impl Context {
         self.pool.revoke_below(dir);
     }
 
-    /// Closes the files that their owner has removed, unless a thread does that.
+    /// Closes the files that the owner of the directories has removed. Does nothing if a thread of the watch does that.
     pub(super) fn close_unlinked_files(&self) {
         if let Some(watch) = &mut *self.unlink_watch.lock() {
             watch.poll(self.clock.monotonic());
         }
     }
 
-    /// Closes all descriptors and mappings, even if the program still holds handles to logs. Views have their own.
+    /// Closes all descriptors and mappings, even if the program still holds handles to logs. Zero-copy views stay valid, because they have
+    /// their own.
     pub(super) fn release_files(&self) {
         drop(self.unlink_watch.lock().take());
         self.pool.close();
@@ -170,6 +172,7 @@ impl Context {
         self.shared.monitor()
     }
 
+    /// The flushes and the syncs of rolled segments that the logs have left to the next tick.
     pub(super) fn syncs(&self) -> &SyncRequests {
         self.shared.syncs()
     }
@@ -202,7 +205,7 @@ fn descriptor_pool(options: &ManagerOptions, monitor: &Arc<Monitor>) -> Arc<Pool
         page_cache: PageCache::new(options.config.broker.index_cache_bytes.into()),
     };
     let mut pool = PooledFs::with_options(Arc::clone(&options.fs), limit, pool_options);
-    // The owner may truncate the files of a read-only manager at any time.
+    // A read-only manager maps no files for reading, because their owner may truncate them at any time.
     pool.maps_reads = options.config.broker.read_mmap && options.access == Access::Own;
     let monitor = Arc::clone(monitor);
     pool.warn_of_limit(move || {

@@ -17,7 +17,8 @@ use crate::types::{Offset, TimestampMs};
 pub(super) struct LimitWarnings {
     /// Whether this manager is responsible for the limits. A command does one job, and leaves the rest to the owner of the logs.
     runs_upkeep: bool,
-    /// Whether the cleaner has completed a pass, or need not.
+    /// Whether the cleaner has completed a pass in this run. It starts as true, which suppresses the warning about short runs, if the
+    /// cleaner is disabled or the directories have a size limit.
     has_cleaned: AtomicBool,
     /// The causes that were reported, with their topic.
     reported: Mutex<BTreeSet<(String, Cause)>>,
@@ -70,8 +71,8 @@ impl LimitWarnings {
         }
     }
 
-    /// Checks a log of a program that is closing. The cleaner may never have had time for it. `first_dirty` returns its cleaner
-    /// checkpoint.
+    /// At the close, warns if a compacted log has grown because the program's runs end before the cleaner completes a pass. `first_dirty`
+    /// returns the log's first dirty offset.
     pub(super) fn check_short_run(&self, log: &Log, first_dirty: impl Fn() -> Option<Offset>) {
         let (config, appended) = (log.config(), log.counts().bytes_in);
         if appended == 0 || !config.deletion.is_managed || !self.should_warn(log) {
@@ -83,9 +84,11 @@ impl LimitWarnings {
             let closed_dirty = dirty.iter().rev().skip(1);
             let dirty_bytes: u64 = closed_dirty.map(|segment| segment.size_bytes()).sum();
             let other_bytes = log.size_bytes().saturating_sub(dirty_bytes);
-            // The next run may still clean what this one has appended.
+            // The dirty part is more than twice the rest, plus slack. What this run has appended is excused, because the next run may still
+            // clean it.
             let is_lagging = dirty_bytes > 2 * other_bytes + COMPACTED_SLACK_BYTES + appended;
-            // This log promises a bound, and was too large to be compacted at the close.
+            // With prompt upkeep, klog promises a bound on the log's size and compacts it at the close. If this much is still dirty, the
+            // log was too large for that.
             let is_near_bound =
                 config.rules.has_prompt_upkeep && dirty_bytes > other_bytes + COMPACTED_SLACK_BYTES;
             if is_lagging || is_near_bound {

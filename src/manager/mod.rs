@@ -35,13 +35,18 @@
 //!
 //! Terms that the parts share:
 //!
-//! - A *program* owns its topics and stores their configuration. A *command* is one run of a tool. A *store* is klog's layer of queues,
-//!   tables and histories on top of a manager.
+//! - A *program* is an application that owns its topics and stores their configuration. A *command* is one run of a tool. A *store* is
+//!   klog's layer of queues, tables and histories on top of a manager.
 //! - A *rule*, such as `has_prompt_upkeep`, is a flag that the configuration derives. `src/config/rules.rs` describes each.
 //! - The *headroom* and the *reserve* are space that appends must leave free. An *essential* change, such as a commit, may use them. The
 //!   *rank* of a write says how much of them it may use.
 //! - *Upkeep* is the work that klog starts by itself: rolls, checkpoints, retention and compaction.
 //! - A file is *spilled* if it is kept in memory because the disk is full. Only files that can be rebuilt, such as indexes, are.
+//! - A log is *managed* if the passes of retention and compaction over all logs include it. A log that klog has only found on disk is
+//!   *unmanaged* until its topic gets a configuration.
+//! - A *replica* is a log whose high watermark the program moves. In any other log the high watermark follows the log end offset.
+//! - A *move* copies a log into a future log in another directory, and then swaps the two. The *swap lock* is held exclusively for that
+//!   swap and for the close. A thread that shares the lock *blocks swaps*, so that every log stays open and in its directory.
 
 mod api;
 mod atomic;
@@ -287,10 +292,13 @@ impl Manager {
         self
     }
 
-    /// As [`Self::open`], with another destination for the bytes that recovery removes.
+    /// As [`Self::open`], with another destination for the bytes that recovery removes. `Custody` names that destination, and the logs from
+    /// which recovery may remove bytes.
     pub(crate) fn open_with(mut options: ManagerOptions, custody: Custody) -> Result<Self> {
         let mut report = Report::default();
         if options.access == Access::ReadOnly {
+            // A read-only manager cannot replay the journal of a crashed owner. It reads through a file system that shows the result
+            // instead.
             let (fs, findings) = crate::log::with_writes_completed(&options.fs, &options.dirs)?;
             options.fs = fs;
             report.extend(findings);
@@ -316,6 +324,7 @@ impl Manager {
         let groups = Arc::new(Groups::new(&lower, &topics));
         let retention = Arc::new(Retention::new(&lower, &groups));
         let lifecycle = Lifecycle::new(&lower, &topics, &groups, &options);
+        // The loaded logs can be prepared for serving only now that the parts which they call exist.
         lifecycle.admit_loaded(&mut report)?;
         let compaction = Arc::new(Compaction::new(&lower, &topics, &groups, &retention));
         Ok(Self {

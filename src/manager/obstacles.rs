@@ -1,7 +1,8 @@
 //! Finds out why a log exceeds a stated limit, for a warning that names the cause and the setting.
 //!
-//! A limit counts as exceeded only beyond the bound that klog promises: a quarter, and 1 MiB or a minute. The checks use
-//! what is in memory, because a warning must not cost I/O or hide its failure.
+//! An *obstacle* is such a cause, with the text of its warning. A limit counts as exceeded only beyond the *bound* that klog promises: the
+//! limit plus a quarter, plus 1 MiB for a size or a minute for an age. The checks use only what is in memory, because a warning must
+//! neither cost I/O nor hide an I/O error.
 
 use crate::config::{LogConfig, OnFull};
 use crate::log::Log;
@@ -13,17 +14,29 @@ pub(super) const COMPACTED_SLACK_BYTES: u64 = 8 << 20;
 /// What keeps a limit from holding. Each is reported once for a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
+    /// Records at or above the high watermark are kept.
     HighWatermark,
+    /// An open transaction keeps its records.
     Transaction,
+    /// A group in `klog.retention.groups` has not read the records.
     Group,
+    /// `klog.on.full=refuse` forbids deleting them.
     Refusal,
+    /// The log is being moved, or its cleaning is paused.
     Pause,
+    /// The oldest segment is large compared with `retention.bytes`.
     LargeSegment,
+    /// A segment spans a long time compared with `retention.ms`.
     LongSegment,
+    /// The producer snapshots are large compared with `retention.bytes`.
     Producers,
+    /// A record has a timestamp in the future, from which its age counts.
     FutureTimestamp,
+    /// No append rolls the active segment, so it is not compacted.
     QuietLog,
+    /// The program's runs end before the cleaner completes a pass.
     ShortRuns,
+    /// Records are already older than `retention.ms` when they are appended.
     Expired,
 }
 
@@ -54,6 +67,7 @@ pub(super) fn after_retention(log: &Log) -> Vec<Obstacle> {
 
 /// Describes the excess if the log is beyond the bound of its `retention.bytes`.
 pub(super) fn size_excess(log: &Log, config: &LogConfig) -> Option<String> {
+    // `deletion.size` is set while the size limit is suspended for this log.
     if !config.cleanup_policy.delete || config.deletion.size.is_some() {
         return None;
     }
@@ -86,7 +100,7 @@ fn of_size(log: &Log, config: &LogConfig) -> Option<Obstacle> {
         transactions: !config.rules.follows_kafka,
         groups: refuses || config.rules.keeps_unconsumed,
     };
-    if let Some(mut obstacle) = holders.of(log, end_of_oldest_segment(log), &problem) {
+    if let Some(mut obstacle) = holders.obstacle_below(log, end_of_oldest_segment(log), &problem) {
         if obstacle.cause == Cause::Group {
             obstacle.text += "; set klog.on.full=delete to delete them, or klog.on.full=refuse to refuse appends";
         }
@@ -149,7 +163,7 @@ fn of_oldest_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
         transactions: !config.rules.follows_kafka,
         groups: true,
     };
-    holders.of(log, end_of_oldest_segment(log), &problem)
+    holders.obstacle_below(log, end_of_oldest_segment(log), &problem)
 }
 
 /// Why the active segment delays retention or compaction, if it does. The first records of a segment stay until its last one has expired,
@@ -171,6 +185,7 @@ fn of_active_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     if !has_lag && config.stated_retention_ms().is_none() {
         return None;
     }
+    // `first` is the timestamp of the active segment's first batch, and `last` is its largest timestamp.
     let first = log.cached_rolling_timestamp()?;
     if has_lag && first.0.saturating_sub(log.now().0) > slack_ms(lag_ms) {
         let problem = format!("records are not compacted within max.compaction.lag.ms={lag_ms}");
@@ -207,6 +222,7 @@ fn of_compaction(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     let segments = log.segments();
     let (_active, closed) = segments.as_slice().split_last()?;
     let mut holding_from = log.last_stable_offset();
+    // The holding group is the slowest one in `klog.retention.groups`.
     if let Some((position, _)) = log.holding_group() {
         holding_from = holding_from.min(position);
     }
@@ -235,7 +251,7 @@ fn of_compaction(log: &Log, config: &LogConfig) -> Option<Obstacle> {
         groups: true,
     };
     let problem = format!("{held_bytes} bytes of the log are not compacted");
-    holders.of(log, after_first.base_offset(), &problem)
+    holders.obstacle_below(log, after_first.base_offset(), &problem)
 }
 
 fn end_of_oldest_segment(log: &Log) -> Offset {
@@ -252,7 +268,7 @@ struct Holders {
 
 impl Holders {
     /// The obstacle that holds a record below `end`, if there is one.
-    fn of(&self, log: &Log, end: Offset, problem: &str) -> Option<Obstacle> {
+    fn obstacle_below(&self, log: &Log, end: Offset, problem: &str) -> Option<Obstacle> {
         let high_watermark = log.high_watermark();
         if high_watermark < end {
             let reason = format!("its high watermark is {high_watermark}; raise that");

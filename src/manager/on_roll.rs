@@ -2,11 +2,11 @@
 //!
 //! Under the rule `retains_on_roll`, retention runs before a log's first append, after each roll, and at the close.
 //!
-//! A log is loaded with its stored configuration, which the program may replace when it opens the log. Retention therefore waits for
-//! that, or else for the first periodic pass.
+//! A log is loaded with its stored configuration, which the program may replace when it opens the log. Retention therefore waits until the
+//! program has opened the log, or else until the first periodic pass.
 //!
-//! A deletion waits for the sync of the rolled segment. So the appending thread leaves it to the background thread, for as long as the
-//! log stays within its bound.
+//! Deleting a segment has to wait for the sync of the rolled segment. So the appending thread leaves retention to the background thread,
+//! for as long as the log stays within its *bound*: the size by which klog lets it exceed `retention.bytes`.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, Weak};
@@ -24,7 +24,7 @@ use crate::io::sync::Mutex;
 use crate::log::{Event, EventKind, Log, LogListener, Need};
 use crate::types::{TimestampMs, TopicPartition};
 
-/// The part that frees space. It is above this one, and its caller holds no lock.
+/// The calls to `reclaim`, the part that frees space. It is a trait because that part is above this one. The caller holds no lock.
 pub(super) trait FreeSpace: Send + Sync {
     /// Frees space after `error`. Returns the rank for the next attempt, or the final error.
     fn free_space(&self, error: Error, need: Need<'_>) -> Result<Rank>;
@@ -69,13 +69,15 @@ impl OnRoll {
         })
     }
 
+    /// Connects the part that frees space, which is constructed after this one.
     pub(super) fn link_reclaim(&self, reclaim: Weak<dyn FreeSpace>) {
         self.reclaim.get_or_init(|| reclaim);
     }
 
-    /// Connects a log. If it was loaded from disk, its retention waits until the program opens it.
+    /// Makes a log report its appends and rolls to this part. If it was loaded from disk, its retention waits until the program opens it.
     pub(super) fn admit(self: &Arc<Self>, log: &Arc<Log>, is_loaded: bool) {
-        // The offsets log compacts itself, and its appends hold the lock that retention needs for `klog.retention.groups`.
+        // The offsets log is left out. It compacts itself, and its appends hold the lock that retention needs to read the positions of
+        // `klog.retention.groups`.
         if &*log.partition().topic == OFFSETS_TOPIC {
             return;
         }
@@ -101,7 +103,7 @@ impl OnRoll {
         self.unopened.lock().contains(log.partition())
     }
 
-    /// The program has opened the log, and its configuration is applied.
+    /// Records that the program has opened the log and applied its configuration, so retention may run.
     pub(super) fn opened(&self, log: &Log) {
         self.unopened.lock().remove(log.partition());
     }
@@ -130,7 +132,9 @@ impl OnRoll {
             && !self.is_unopened(log)
     }
 
-    /// Applies the rule `retains_on_roll`. A failure is an event.
+    /// Runs retention on a log to which the rule `retains_on_roll` applies. It runs at once if another segment would take the log beyond
+    /// its bound. Otherwise it is left to the background thread, or without one it runs if no other work has the log. A failure is reported
+    /// as an event.
     pub(super) fn enforce_limits(&self, log: &Log) {
         if !self.follows_rule_of(log) {
             return;
@@ -177,6 +181,8 @@ impl OnRoll {
 
     /// Runs the retention of a log that cannot take another segment within its bound, even if that aborts a cleaner pass.
     fn remove_excess(&self, log: &Log) -> Result<()> {
+        // A cleaner pass is aborted only if there is something to delete. `in_background` is the configuration without the limits that are
+        // suspended for this log.
         if log.expired_under(&log.config().in_background())?.segments == 0 {
             self.limit_warnings.check_limits(log);
             return Ok(());
@@ -215,6 +221,7 @@ impl OnRoll {
         }
     }
 
+    /// Reports a failure of retention as an event, unless the log was closed or deleted meanwhile.
     pub(super) fn report_failure(&self, log: &Log, error: &Error) {
         if !matches!(
             error.kind(),
@@ -246,8 +253,8 @@ impl LogListener for OnRoll {
         self.tidy_after_roll(log);
     }
 
-    /// A program that rolls often runs retention next, and reads the result. So the thread is not woken to do that first. Its next
-    /// pass keeps the limits if the program does not.
+    /// Handles a roll that the program has asked for. Such a program often runs retention next, and reads the result. So the background
+    /// thread is not woken, because it would delete the segments first. If the program runs no retention, the next periodic pass does.
     fn rolled_by_program(&self, log: &Log) {
         if !self.cleaning.has_threads() || log.config().needs_retention_at(log.size_bytes()) {
             self.enforce_limits(log);
@@ -267,7 +274,8 @@ impl LogListener for OnRoll {
     }
 }
 
-/// Removes the expired segments at once, and returns whether there were any.
+/// Removes the expired segments at once, and returns whether there were any. The `Work` proves that the caller has exclusive use of the
+/// log.
 pub(super) fn remove_expired(log: &Log, _: &Work<'_>) -> Result<bool> {
     let expired = log.expired_under(&log.config().in_background())?;
     log.warn_of_unconsumed(expired.log_start, "retention.bytes");
@@ -276,6 +284,7 @@ pub(super) fn remove_expired(log: &Log, _: &Work<'_>) -> Result<bool> {
         let removed = log.spilling(|| remove_oldest(log, expired.log_start))?;
         has_removed |= removed.is_some();
     }
+    // This only updates a metric.
     log.end_retention();
     // Files that other calls have marked as deleted would exceed the limit too.
     log.remove_due(TimestampMs(i64::MAX))?;

@@ -83,9 +83,11 @@ struct DirState {
     logs_left: u64,
     /// The recovered bytes of the logs that are loaded.
     bytes_loaded: u64,
+    /// The logs that are being loaded, by thread number.
     at_work: BTreeMap<u32, Arc<Load>>,
 }
 
+/// The counters of one log while it is loaded.
 #[derive(Debug)]
 struct Load {
     partition: TopicPartition,
@@ -114,7 +116,7 @@ impl OpenProgress {
         self.dirs.lock().iter().map(|dir| dir.snapshot()).collect()
     }
 
-    /// Shares the present counters, but is not affected if this object is reused for another startup.
+    /// Returns a copy that keeps the counters of this startup, even if this object is reused for another.
     pub(super) fn detach(&self) -> Self {
         Self {
             dirs: Mutex::new(self.dirs.lock().clone()),
@@ -132,7 +134,7 @@ impl OpenProgress {
         *self.dirs.lock() = paths.map(counters).collect();
     }
 
-    /// Records the number of logs that were found in a directory.
+    /// Records that `logs` logs were found in the directory with the index `dir`. The result creates the counters of each of them.
     pub(super) fn plan(&self, dir: usize, logs: usize) -> LogsOfDir {
         let counters = self.dirs.lock().get(dir).cloned().unwrap_or_default();
         {

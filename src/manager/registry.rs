@@ -26,9 +26,12 @@ pub(super) struct Registry {
     failed: RwLock<Vec<FailedLog>>,
     /// The counters of deleted logs, so that no total decreases. Like Kafka, it forgets a topic with its last log.
     deleted: Mutex<Totals>,
-    /// Rises when the current logs are locked for a change, and when a log has failed.
+    /// Rises when the current logs are locked for a change, and when a log has failed. A reader of a whole topic compares it to find out
+    /// whether it must list the partitions again.
     changes: AtomicU64,
+    /// Held while a log is loaded after startup.
     loading: Mutex<()>,
+    /// The swap lock.
     swapping: RwLock<()>,
     /// The partitions that are being moved.
     moving: Mutex<BTreeSet<TopicPartition>>,
@@ -85,6 +88,7 @@ impl Registry {
         self.failed.read().iter().filter(matches).cloned().collect()
     }
 
+    /// The current log of a partition. If it has failed to load, returns that error.
     pub(super) fn log(&self, partition: &TopicPartition) -> Result<Arc<Log>> {
         self.context.check_open()?;
         // Held to the end, because a retry moves a log from the failed to the current ones.
@@ -161,7 +165,7 @@ impl Registry {
         self.is_outdated(partition) && !self.moving.lock().contains(partition)
     }
 
-    /// Returns and forgets the offset of [`Self::outdate_future`].
+    /// Returns the offset from which the partition's future log must lose its records, and forgets it. The caller truncates the future log.
     pub(super) fn take_outdated(&self, partition: &TopicPartition) -> Option<Offset> {
         self.outdated.lock().remove(partition)
     }
@@ -289,7 +293,8 @@ impl Update<'_> {
         }
     }
 
-    /// Forgets that `log` failed to load and calls `checkpoint`. Restores the failed logs if that fails.
+    /// Removes `log` from the failed logs, and then calls `checkpoint` at once, which the caller uses to store the log's new offsets. If
+    /// `checkpoint` fails, the failed logs are restored.
     pub(super) fn clear_failure(
         &self,
         log: &Log,

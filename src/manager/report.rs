@@ -52,6 +52,7 @@ impl Report {
         });
     }
 
+    /// Adds the counts and the findings from loading one log.
     pub(super) fn add_loaded(&mut self, subject: Subject<'_>, notes: LoadNotes) {
         self.counts.segments_recovered += notes.segments_recovered;
         self.counts.bytes_truncated += notes.bytes_truncated;
@@ -80,7 +81,7 @@ impl Report {
         self.progress.dirs()
     }
 
-    /// The findings as events. Omits offline directories, which have a standing event of their own.
+    /// The findings as events. Omits the offline directories, because every new listener receives a separate event about each of those.
     pub(super) fn events(&self, time: TimestampMs) -> impl Iterator<Item = Event> {
         let all = self.findings.iter();
         all.filter(|finding| finding.kind != FindingKind::Failed || finding.partition.is_some())

@@ -67,6 +67,7 @@ impl Task {
                     .min(broker.flush_start_offset_checkpoint_interval_ms);
                 (delay, positive(shorter))
             }
+            // These two tasks reschedule themselves each time they run. The period only keeps them in the schedule.
             Self::DeleteLogs => (delay, Some(1)),
             Self::DeleteFiles => (0, Some(1)),
             Self::ProducerExpiry => {
@@ -86,6 +87,7 @@ impl Task {
 pub(super) struct Schedule {
     started: TimestampMs,
     entries: Mutex<Vec<Entry>>,
+    /// How often the checkpoint task has run.
     checkpoints: AtomicI64,
 }
 
@@ -115,7 +117,8 @@ impl Schedule {
         }
     }
 
-    /// The next multiple of `period_ms` since the start. Tasks that use it share one wake-up with the periodic ones.
+    /// The first time after `now` that is a multiple of `period_ms` from the start. A task that is scheduled for such a time shares its
+    /// wake-up with the periodic tasks.
     pub(super) fn next_multiple(&self, now: TimestampMs, period_ms: i64) -> TimestampMs {
         let passed_ms = now.0.saturating_sub(self.started.0).rem_euclid(period_ms);
         later(now, period_ms - passed_ms)

@@ -42,6 +42,7 @@ impl Sweep {
         })
     }
 
+    /// Adopts the `file.delete.delay.ms` of a changed configuration.
     pub(super) fn reconfigure(&self, config: &Resolved) {
         let delay_ms = config.default_log_config().file_delete_delay_ms;
         self.delay_ms.store(delay_ms, Ordering::SeqCst);
@@ -53,6 +54,7 @@ impl Sweep {
         let (removals, registry) = (self.context.shared().removals(), self.registry.upgrade());
         let due = removals.take_due(now).into_iter();
         let logs = due.filter_map(|partition| registry.as_ref()?.log(&partition).ok());
+        // `resume` first completes a swap or a truncation that has failed halfway.
         for_each(logs, |log| log.resume().and(log.remove_due(now)).map(drop))?;
         Ok(removals.next_due())
     }

@@ -14,11 +14,11 @@ use crate::io::{Bell, wall_time};
 use crate::log::{Log, Urgency};
 use crate::types::TimestampMs;
 
-/// How long the removal of files may be late if none was waiting at the last check, or after a failed removal.
+/// The interval at which the tasks that remove files check for new work, or retry after a failure.
 const DELETE_FILES_IDLE_MS: i64 = 1000;
 
-/// A store runs its tasks far more often than Kafka does. So that thousands of idle topics cost little, it visits only this many logs
-/// per period on average.
+/// A store runs its tasks far more often than Kafka does. So that thousands of idle topics cost little, a task that visits all logs skips
+/// periods, until it visits only this many logs per period on average.
 const LOGS_PER_PERIOD: usize = 128;
 
 /// The period of retention, unless `log.retention.check.interval.ms` or `klog.defaults=kafka` is stated.
@@ -49,6 +49,7 @@ impl Manager {
             done.tasks.push(Task::Flusher);
         }
         let mut first_failure = self.sync_due();
+        // These logs have rolled, and have left their retention to this thread.
         let requested = self.reclaim.on_roll().take_requests();
         let requested = requested
             .iter()
@@ -63,6 +64,8 @@ impl Manager {
                 first_failure.and(ran.inspect_err(|e| self.context.emit_task_failed(task, e)));
             done.tasks.push(task);
         }
+        // An append cannot wake a program that calls `tick` itself. So the next tick is due no later than `horizon`, the earliest time at
+        // which a future append can need a flush.
         let next_due = self.next_due().map(|due| due.min(flushes.horizon(now)));
         done.next_due = next_due.map(|due| wall_time(&**self.clock(), due));
         first_failure.map(|()| done)
@@ -85,8 +88,8 @@ impl Manager {
         Arc::clone(self.context.syncs().wake())
     }
 
-    /// Has the background thread write the checkpoints now, so that a recovery reads less. That follows many writes, so
-    /// retention also returns to its usual period.
+    /// Has the background thread write the checkpoints now, so that a recovery reads less. The caller does this after many writes. So
+    /// retention, which may be skipping periods, is also made due within one period.
     pub(crate) fn checkpoint_soon(&self) {
         let now = self.clock().monotonic();
         self.schedule.reschedule(Task::Checkpoint, now);
@@ -96,7 +99,7 @@ impl Manager {
         self.context.syncs().wake().ring();
     }
 
-    /// Runs the retention of those `logs` whose own rule asks for it. A failure is an event.
+    /// Runs retention on those of `logs` to which the rule `retains_on_roll` applies. A failure is reported as an event.
     pub(super) fn retain_promptly(&self, mut logs: Vec<Arc<Log>>) {
         logs.retain(|log| log.is_online() && self.reclaim.on_roll().follows_rule_of(log));
         if self.context.check_writable().is_ok()
@@ -194,9 +197,12 @@ impl Manager {
                     let due = later(self.clock().monotonic(), PROMPT_RETENTION_MS);
                     self.schedule.bring_forward(task, due);
                 }
+                // From the first periodic pass on, retention no longer waits for the program to open a log.
                 self.reclaim.on_roll().stop_waiting();
                 let retained = self.retention.retain_all(Pass::Apply).map(drop);
                 let compacted = self.reclaim.queues().compact_in_background(&self.logs());
+                // The retention task also brings the manifests up to date, and resizes the reserves: it refills those that were used, and
+                // returns what a store has not needed since the last pass.
                 self.logs().iter().for_each(|log| log.list_new_segments());
                 let spaces = self.context.shared().spaces();
                 spaces.refill();
@@ -207,6 +213,7 @@ impl Manager {
             Task::Checkpoint | Task::HighWatermarks => {
                 let written = for_each(self.logs(), |log| log.try_write_spilled());
                 if task == Task::Checkpoint {
+                    // A summary stores the indexes and producers of a large active segment, so that recovery can skip its synced part.
                     self.logs().iter().for_each(|log| log.summarize());
                 }
                 let open = self.context.check_open();
@@ -223,6 +230,7 @@ impl Manager {
                 let removed = self.sweep().remove_logs(self.clock().monotonic());
                 let delay_ms = self.config().default_log_config().file_delete_delay_ms;
                 let now = self.clock().monotonic();
+                // `idle` is the time of the next routine check.
                 let idle = self.schedule.next_multiple(now, DELETE_FILES_IDLE_MS);
                 let next = match removed {
                     Ok(Some(due)) => due,
@@ -234,6 +242,7 @@ impl Manager {
                 removed.map(drop)
             }
             Task::DeleteFiles => {
+                // A full directory does not wait for the delay.
                 for dir in self.dirs.all().iter().filter(|dir| dir.health().is_full()) {
                     self.dirs.remove_waiting_files(dir);
                 }
@@ -245,7 +254,8 @@ impl Manager {
                     _ => idle,
                 };
                 self.schedule.reschedule(task, next);
-                // The logs of an offline directory keep their files.
+                // The deleted files of an offline directory cannot be removed, so the task fails with that directory's error if it has
+                // logs.
                 let offline = self.dirs.all().iter().filter(|dir| !dir.is_online());
                 let mut with_logs =
                     offline.filter(|dir| self.logs().iter().any(|log| dir.holds(log)));

@@ -30,19 +30,24 @@ use crate::types::Offset;
 pub struct WriteBatch {
     pub(super) items: Vec<Item>,
     pub(super) failed_item: Option<usize>,
-    /// See [`Self::set_admitted`].
+    /// What the caller has already decided about the space for this write, if anything.
     pub(super) admitted: Option<Admitted>,
+    /// The builders of removed items, whose buffers the next items reuse.
     #[expect(clippy::vec_box, reason = "they move in and out of the items")]
     spare: Vec<Box<BatchBuilder>>,
 }
 
+/// One append, commit or condition.
 pub(super) struct Item {
     /// What the log layer writes or checks. For a commit, its log becomes the offsets log.
     pub(super) part: WriteItem,
     pub(super) builder: Box<BatchBuilder>,
+    /// Set if the item is a commit.
     pub(super) commit: Option<Position>,
+    /// Set if the item is a condition on the latest record of a key.
     pub(super) key: Option<KeyCondition>,
-    /// Whether its conditions see the records of the earlier items, because it is the first of another batch.
+    /// `Manager::write_together` joins the items of several `WriteBatch`es into one list, and sets this on the first item of each. The
+    /// boundary matters because a condition sees the records of earlier batches, but not those of its own.
     pub(super) starts_batch: bool,
 }
 
@@ -56,7 +61,8 @@ pub(super) struct Position {
     pub(super) offset: Offset,
     /// A store's state of the group, which is written in one record batch with the commit.
     pub(super) notes: Vec<Note>,
-    /// The offsets log, if the writing thread should compact it.
+    /// The offsets log that is due for compaction after this commit, if any. The write sets it, and the writing thread then compacts that
+    /// log.
     pub(super) due: Option<Arc<Log>>,
 }
 
@@ -77,7 +83,7 @@ impl WriteBatch {
         self.commit_noted(log, group, offset, Vec::new());
     }
 
-    /// As [`Self::commit_offset`], with the notes of a store.
+    /// As `Self::commit_offset`, and also stores `notes`: the records in which a store keeps further state of the group.
     pub(crate) fn commit_noted(
         &mut self,
         log: &Arc<Log>,
@@ -115,14 +121,16 @@ impl WriteBatch {
         self.push(log).key = Some(condition);
     }
 
-    /// Has `witness` observe the offsets of the write, as the last check that can reject it. Must follow the first item.
+    /// Has `witness` receive the offsets that the records will get, just before they are written. It can still reject the write. A store
+    /// uses this to record the offsets, so that after a crash it can tell whether the write took place. Does nothing in an empty batch.
     pub(crate) fn set_witness(&mut self, witness: Arc<dyn Witness>) {
         if let Some(first) = self.items.first_mut() {
             first.part.witness = Some(witness);
         }
     }
 
-    /// Decides how far the write may fill its directory, which the manager otherwise infers from the items.
+    /// Sets the rank that the write gets if its first attempt finds no space, and whether unread records were already deleted for it.
+    /// Otherwise the manager infers the rank from the items.
     pub(crate) fn set_admitted(&mut self, admitted: Admitted) {
         self.admitted = Some(admitted);
     }
@@ -168,7 +176,8 @@ impl WriteBatch {
     }
 
     fn push(&mut self, log: &Arc<Log>) -> &mut Item {
-        let (at, mut builder) = (self.len(), self.spare.pop().unwrap_or_default());
+        let at = self.len();
+        let mut builder = self.spare.pop().unwrap_or_default();
         builder.clear();
         self.items.push(Item {
             part: WriteItem::new(log),

@@ -6,12 +6,14 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::Mutex;
 use crate::log::FlushGroup;
 
-/// The write, and its outcome unless the leader has panicked.
+/// The slot in which a thread gets its write back, once that is finished. The outcome is `None` if the leader has panicked.
 type Reply<W, O> = Mutex<Option<(W, Option<O>)>>;
 
+/// A queue of writes of type `W`, each of which ends with an outcome of type `O`.
 #[derive(Debug)]
 pub(crate) struct WriteQueue<W: Default, O> {
     waiting: Mutex<Vec<Queued<W, O>>>,
+    /// Elects the leader, and makes the other threads wait.
     group: FlushGroup,
 }
 
@@ -24,6 +26,7 @@ pub(crate) struct Queued<W: Default, O> {
 }
 
 impl<W: Default, O> Queued<W, O> {
+    /// Finishes the write, and hands it back to its thread with `outcome`.
     pub(crate) fn end(mut self, outcome: O) {
         self.outcome = Some(outcome);
     }
@@ -55,6 +58,7 @@ impl<W: Default, O> WriteQueue<W, O> {
             reply: Arc::clone(&reply),
         });
         loop {
+            // `join` waits until this thread becomes the leader, or returns `None` once another leader has replied.
             if let Some(_leader) = self.group.join(|| reply.lock().is_some()) {
                 let all = std::mem::take(&mut *self.waiting.lock());
                 lead(all);

@@ -19,16 +19,18 @@ use crate::manager::registry::{Logs, Registry};
 use crate::manager::report::Report;
 use crate::types::{Offset, TopicPartition};
 
-/// The entries of the three [`Self::FILES`].
+/// The entries of the three checkpoint files, in the order of `Self::FILES`.
 #[derive(Debug, Default)]
 pub(in crate::manager) struct Checkpoints([Offsets; 3]);
 
-/// How a change in progress limits the checkpointed offsets of its log.
+/// A change that is about to move the start or the end of a log. The checkpoints are written before the change, so the offsets in them must
+/// be limited to values that are also right after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::manager) enum Limit {
     /// The log's offsets are stored as they are.
     None,
-    /// The log is being truncated to `end`. Its batches then reach `batches_end`, which is lower if a batch has offsets on both sides.
+    /// The log is being truncated to `end`. Its last batch will then end at `batches_end`. That is below `end` if `end` is inside a batch,
+    /// because the whole batch is removed.
     TruncateTo { end: Offset, batches_end: Offset },
     /// The log is being truncated to this offset, and may lose all its segments.
     RestartAt(Offset),
@@ -36,8 +38,10 @@ pub(in crate::manager) enum Limit {
     StartAtLeast(Offset),
 }
 
-/// The logs that the checkpoints of a directory have covered. A thread lists the logs before it waits for the checkpoint lock, so
-/// its list may lack one whose entries were written meanwhile.
+/// The state under the checkpoint lock of a directory: above all, the logs that its checkpoints must cover.
+///
+/// A thread takes its list of logs from the registry before it waits for this lock. That list may lack a log that was created and
+/// checkpointed meanwhile. Remembering the logs here keeps the thread from dropping that log's entries.
 #[derive(Debug, Default)]
 pub(super) struct Listed {
     logs: BTreeMap<TopicPartition, Weak<Log>>,
@@ -53,7 +57,8 @@ impl Listed {
             .extend(added.map(|log| (log.partition().clone(), Arc::downgrade(log))));
     }
 
-    /// Returns the logs that are still in `dir`. The entry of any other would cover the next log of its name.
+    /// Returns the logs that are still in `dir`. A log that was moved or deleted must get no entry, because the next log of its name would
+    /// inherit it.
     fn current(&mut self, dir: &LogDir) -> Vec<Arc<Log>> {
         self.logs.retain(|_, log| log.strong_count() > 0);
         let logs = self.logs.values().filter_map(Weak::upgrade);
@@ -73,6 +78,7 @@ impl Listed {
     }
 }
 
+/// Whether `log` is stored in `dir` and is not deleted.
 fn is_in(dir: &LogDir, log: &Arc<Log>) -> bool {
     dir.holds(log) && !log.is_deleted()
 }
@@ -108,6 +114,7 @@ impl Limit {
         let first = log.segments().first().map(|first| first.base_offset());
         let is_needed =
             matches!(self, Self::RestartAt(_)) || first.is_some_and(|first| start > first);
+        // A tiered log may start in remote storage, below `start`. Its entry must then keep that offset for Kafka.
         let remote = log.published().remote_start(start);
         remote.or(is_needed.then_some(start))
     }
@@ -174,8 +181,8 @@ impl Checkpoints {
 }
 
 impl LogDir {
-    /// Whether the file `name` may stay as it is although the `changing` logs should have the `wanted` entries. A lower recovery
-    /// point or high watermark is always safe, but a log start offset must be exact.
+    /// Whether the checkpoint file `name` is safe for the `changing` logs as it is, so that their `wanted` entries need not be written
+    /// first. A recovery point or high watermark that is lower than wanted is safe, but a log start offset must be exact.
     fn has_safe_entries(
         &self,
         name: &'static str,
@@ -216,10 +223,12 @@ impl LogDir {
         &self.checkpoints
     }
 
+    /// Whether the directory's list of replicas names the partition.
     pub(crate) fn lists_replica(&self, partition: &TopicPartition) -> bool {
         self.checkpointing.lock().replicas.contains(partition)
     }
 
+    /// Durably adds the partition to the directory's list of replicas, or removes it.
     pub(crate) fn list_replica(&self, partition: &TopicPartition, is_replica: bool) -> Result<()> {
         let mut listed = self.checkpointing.lock();
         listed.replicas.set(self, partition, is_replica)
@@ -234,6 +243,7 @@ impl LogDir {
         self.checkpointing.get_mut().replicas = ReplicaList::read(fs, &self.path)?;
         self.checkpoints = Checkpoints::read(fs, &self.path, |name, problem| {
             if name == LOG_START_FILE {
+                // Loading must know this, because deleted records may be readable again.
                 self.health.set_lost_log_starts(true);
             }
             let text = format!("treated as empty and to be rewritten: {name}: {problem}");
@@ -242,14 +252,14 @@ impl LogDir {
         Ok(())
     }
 
-    /// Notes whether the files claim more than startup found. Then keeps only the entries of the logs that failed to load,
-    /// which are rewritten unchanged.
+    /// Ends startup's use of the checkpoints. Records whether they are *stale*: they list a log that is missing, or an offset beyond what
+    /// was loaded. Then keeps only the entries of the logs that failed to load, which later checkpoints write unchanged.
     pub(super) fn prune_checkpoints(&mut self, registry: &Registry) {
         let (logs, futures) = (registry.read(), registry.read_futures());
         self.checkpointing.lock().add(self, logs.values());
         let failed = self.failed_partitions(registry);
         let is_overstated = |log: &Arc<Log>| self.holds(log) && self.checkpoints.overstates(log);
-        // A power cut lost a new log, or interrupted a deletion. A later log of that name must not inherit the entry.
+        // An entry has no log if power loss took a new log, or interrupted a deletion. A later log of that name must not inherit the entry.
         let is_missing = |partition| {
             let is_here = |logs: &Logs| logs.get(partition).is_some_and(|log| self.holds(log));
             !is_here(&logs) && !is_here(&futures) && !failed.contains(partition)
@@ -264,8 +274,8 @@ impl LogDir {
 }
 
 impl Dirs {
-    /// Rewrites the checkpoints that claim more than startup found, before they could cover a new record or log. A directory that this
-    /// takes offline accepts no records or logs, so its failure does not stop the others.
+    /// Rewrites the stale checkpoints, before a new record or log could be mistaken for one that they describe. If a failure takes a
+    /// directory offline, it is only reported, because that directory then accepts no records or logs.
     pub(crate) fn rewrite_stale_checkpoints(&self, report: &mut Report) -> Result<()> {
         let logs = self.registry.logs();
         for dir in self.online().filter(|dir| dir.had_stale_checkpoints) {
@@ -302,8 +312,8 @@ impl Dirs {
         self.write(dir, &mut listed, offsets, |_, _| Ok(Some(urgency)))
     }
 
-    /// Checkpoints the offsets of `log` within `limit`, and then runs `change`, which moves its start or end. A file whose
-    /// entry is safe already is left to the next periodic checkpoint, which saves two syncs.
+    /// Runs `change`, which moves the start or the end of `log` as `limit` describes. First checkpoints the offsets that the log will have
+    /// afterwards. A file whose entry is already safe is left to the next periodic checkpoint, which saves two syncs.
     pub(crate) fn checkpoint_and_change<T>(
         &self,
         dir: &LogDir,
@@ -335,7 +345,8 @@ impl Dirs {
             let fs = dir.context.fs();
             (dir.health).write_checkpoint(fs, LOG_START_FILE, content, Urgency::IfChanged)
         } else {
-            // The registry precedes the checkpoint lock in the lock order.
+            // The files must be built from all logs. The registry precedes the checkpoint lock in the lock order, so that lock is released
+            // while they are listed.
             drop(listed);
             let logs = self.registry.logs();
             listed = dir.checkpointing.lock();
@@ -352,7 +363,8 @@ impl Dirs {
         let outcome = written
             .map_err(|e| dir.record_error(e))
             .and_then(|()| change());
-        // A start offset that did not fit on the disk needs no undoing.
+        // If a deletion of records has failed, its new log start offsets are taken out of the file again. That is unnecessary if the
+        // failure was that they did not fit on the disk.
         if outcome.as_ref().is_err_and(|e| !e.is_no_space())
             && !is_truncation
             && dir.health.check().is_ok()
@@ -403,7 +415,8 @@ impl Dirs {
     fn collect(&self, dir: &LogDir, listed: &mut Listed, logs: &[Arc<Log>]) -> Result<Checkpoints> {
         listed.check_open(dir)?;
         let mut offsets = Checkpoints::default();
-        // The future logs first: a move unregisters one only after its log has arrived.
+        // The future logs are read first. A move unregisters its future log only after the current log has arrived in `dir`, so this order
+        // cannot miss both.
         for future in self.registry.read_futures().values() {
             if dir.holds(future) {
                 offsets.add(future, Limit::None);
@@ -441,7 +454,8 @@ impl Dirs {
             }
             let content = checkpoint::write(&all);
             match dir.health.write_checkpoint(fs, name, content, urgency) {
-                // The other files must be postponed too.
+                // No file descriptor was available, so the write is postponed. The loop continues, so that the other files are postponed
+                // too.
                 Err(e) if e.kind() == ErrorKind::NoFiles && urgency == Urgency::BeforeAppend => {
                     outcome = outcome.and(Err(e));
                 }
@@ -472,6 +486,7 @@ pub(in crate::manager) fn load_options(
         progress: None,
         spare_threads: Arc::default(),
         new_name: None,
+        // The offsets topic is no replica, because klog itself raises its high watermark after each commit.
         is_replica: high_watermarks == HighWatermarks::FromCheckpoint
             && &*partition.topic != OFFSETS_TOPIC,
     }

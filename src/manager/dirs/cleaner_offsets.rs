@@ -1,4 +1,7 @@
 //! The first dirty offsets in each directory's cleaner checkpoint. Implements cleaner.md 1.7-1.12, compatibility.md D84, D85.
+//!
+//! The owner caches each file as a `Buffered`. That keeps changes which are safe to lose in memory, until enough of them have accumulated
+//! to pay for rewriting the file.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -59,6 +62,7 @@ impl Dirs {
         }
     }
 
+    /// Durably stores the first dirty offset of a log.
     pub(crate) fn store_cleaner_offset(&self, log: &Log, offset: Offset) -> Result<()> {
         self.change_cleaner_offsets(self.of(log), log.partition(), |offsets| {
             offsets.insert(log.partition().clone(), offset);
@@ -105,12 +109,12 @@ impl Dirs {
         })
     }
 
-    /// Changes the entries of a directory, and writes them if `change` returns true. Drops the entries of partitions that
-    /// have left the directory, other than `own`.
+    /// Lets `change` edit the entries of `dir`, and writes them if it returns true. `changed` is the partition that the edit is about. The
+    /// entries of other partitions are dropped if their logs have left the directory. Does nothing if `dir` is `None`.
     fn change_cleaner_offsets(
         &self,
         dir: Option<&LogDir>,
-        own: &TopicPartition,
+        changed: &TopicPartition,
         change: impl FnOnce(&mut Offsets) -> bool,
     ) -> Result<()> {
         let Some(dir) = dir else { return Ok(()) };
@@ -122,7 +126,7 @@ impl Dirs {
         }
         let (fs, failed) = (dir.context.fs(), dir.failed_partitions(&self.registry));
         offsets.retain(|partition, _| {
-            partition == own
+            partition == changed
                 || failed.contains(partition)
                 || (self.registry.read().get(partition)).is_some_and(|log| dir.holds(log))
         });
@@ -132,8 +136,9 @@ impl Dirs {
                 .write_checkpoint(fs, CLEANER_FILE, content.clone(), urgency)
         };
         let written = match write(Urgency::Now) {
-            // Deleting a log must work on a full disk. Without the file, a crash only makes the other logs dirty again.
-            Err(e) if e.is_no_space() && !offsets.contains_key(own) => {
+            // An entry is being removed, which must work on a full disk so that a log can be deleted. So the whole file is removed, and
+            // written again once there is space. A crash in between only makes the other logs dirty again.
+            Err(e) if e.is_no_space() && !offsets.contains_key(changed) => {
                 remove_file_if_exists(fs, &dir.path.join(CLEANER_FILE))
                     .and_then(|_| dir.sync())
                     .map_err(|e| dir.record_error(e))

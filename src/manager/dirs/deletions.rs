@@ -1,8 +1,10 @@
 //! Removes deleted logs from the disk after a delay, or at once when space is needed. Implements manager.md 8.
 //!
-//! The `-delete` directory is the proof that a log was deleted, and not lost. So it stays, emptied, while that proof is needed: until no
-//! checkpoint lists the log, and while a directory that may hold an old copy of the log is offline. Another directory's checkpoint lists
-//! it if a move has left an entry there.
+//! Deleting a log renames its directory to a name that ends in `-delete`. That directory is the proof that the log was deleted, and not
+//! lost. So only its files are removed at first, and the empty directory stays in two cases:
+//!
+//! - A recovery point checkpoint still lists the log. After a move, that can be the checkpoint of another log directory.
+//! - A log directory is offline, and may hold an old copy of the log.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -20,7 +22,8 @@ use crate::log::{Deleted, DirHealth, Log, group_files};
 use crate::manager::context::Context;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
-/// The most indexes that one operation takes off the disk. Another process may be consuming whatever is freed.
+/// On a full disk, a deletion may itself need a little space. It *borrows* that by spilling files of the log, such as indexes. This is how
+/// often one operation may do so. There is a limit because another process may be consuming whatever is freed.
 pub(in crate::manager) const BORROWED_MAX: usize = 8;
 
 /// How much later an emptied directory is tried again, if a checkpoint still lists its log.
@@ -37,8 +40,9 @@ pub(in crate::manager) struct Deletions {
 #[derive(Debug)]
 struct Deletion {
     path: PathBuf,
-    /// In monotonic time.
+    /// When the delay before the removal starts, in monotonic time.
     since: TimestampMs,
+    /// The state of the log directory that holds `path`.
     health: Arc<DirHealth>,
     /// The deleted log, to which the program may still hold a handle.
     log: Weak<Log>,
@@ -47,6 +51,7 @@ struct Deletion {
 }
 
 impl Deletions {
+    /// Starts the delay after which the `-delete` directory `path` in `dir` is removed. `log` is empty if no loaded log was stored there.
     pub(crate) fn schedule(&self, dir: &LogDir, path: PathBuf, log: Weak<Log>) {
         self.waiting.lock().push(Deletion {
             path,
@@ -66,12 +71,13 @@ impl Deletions {
         })
     }
 
+    /// Keeps the `-delete` directory `path` on disk until the next startup.
     pub(super) fn cancel(&self, path: &Path) {
         self.waiting.lock().retain(|deletion| deletion.path != path);
     }
 
-    /// Marks all that are scheduled so far as found at startup.
-    pub(super) fn inherited(mut self, dirs: &[LogDir]) -> Self {
+    /// Records the log directories, and marks the deletions that are scheduled so far as inherited from an earlier owner.
+    pub(super) fn end_startup(mut self, dirs: &[LogDir]) -> Self {
         self.dirs = dirs.iter().map(|dir| Arc::clone(&dir.health)).collect();
         for deletion in self.waiting.get_mut() {
             deletion.is_inherited = true;
@@ -110,6 +116,7 @@ impl Deletions {
         // An offline directory is left to the next startup.
         for mut deletion in due.into_iter().filter(|one| one.health.check().is_ok()) {
             if let Some(log) = deletion.log.upgrade() {
+                // The program's handle must not keep the removed files open or mapped.
                 context.revoke_files_below(&deletion.path);
                 log.release_segments();
             }
@@ -117,6 +124,7 @@ impl Deletions {
             match self.remove(context.fs(), &deletion, listed.as_ref()) {
                 Ok(true) => continue,
                 Ok(false) => {
+                    // The delay starts again after a pause, so that even a delay of 0 does not retry at once.
                     deletion.since =
                         TimestampMs(context.clock().monotonic().0.saturating_add(RETRY_MS));
                 }
@@ -140,8 +148,10 @@ impl Deletions {
         Some(listed)
     }
 
-    /// Removes the files of a deleted log, and its directory unless that is still needed. Returns whether this owner is done with it.
-    /// `listed` is the result of [`Self::listed_logs`].
+    /// Removes the files of a deleted log, and its directory unless that is still needed as proof of the deletion. `listed` holds the logs
+    /// that the checkpoints list, or is `None` if that is unknown.
+    ///
+    /// Returns whether this manager is done with the deletion. False means that it must try again later.
     fn remove(
         &self,
         fs: &dyn FileSystem,
@@ -149,14 +159,14 @@ impl Deletions {
         listed: Option<&BTreeSet<TopicPartition>>,
     ) -> Result<bool> {
         let (health, path) = (&deletion.health, &deletion.path);
-        // If the rename were lost, the log would return without some of its segments.
+        // The rename to `-delete` must be durable first. If power loss undid it, the log would return without some of its segments.
         health.sync_removed_names(fs)?;
         let Some(partition) = deleted_partition(path) else {
             return remove_tree(fs, path).map(|()| true);
         };
         let is_any_offline = self.dirs.iter().any(|dir| dir.check().is_err());
         let is_listed = listed.is_none_or(|listed| listed.contains(&partition));
-        // The entry may be that of a new log of this name.
+        // If a new log has this name, the checkpoint entry has a directory again, and needs no proof of a deletion.
         let has_new_log =
             |dir: &Arc<DirHealth>| fs.stat(&dir.path().join(partition.to_string())).is_ok();
         if !is_any_offline && (!is_listed || self.dirs.iter().any(has_new_log)) {
@@ -170,7 +180,8 @@ impl Deletions {
                 }
             }
         }
-        // The emptied directory stays. If a log directory is offline it is left to the next startup, and otherwise tried again soon.
+        // The emptied directory stays as proof. An offline log directory does not return before the next startup, so this manager is then
+        // done. A checkpoint entry goes away with the next checkpoint, so a retry is worthwhile.
         Ok(is_any_offline)
     }
 }
@@ -189,6 +200,7 @@ impl Dirs {
     /// Removes deleted segments and logs before their delay has passed. The periodic tasks retry and report failures.
     pub(crate) fn remove_waiting_files(&self, dir: &LogDir) {
         for log in self.registry.logs().iter().filter(|log| dir.holds(log)) {
+            // At the latest possible time, every deleted segment is due.
             let _ = log.remove_due(TimestampMs(i64::MAX));
         }
         let is_here = |deletion: &Deletion| Arc::ptr_eq(&deletion.health, &dir.health);
@@ -225,13 +237,14 @@ pub(crate) fn remove_tree(fs: &dyn FileSystem, path: &Path) -> Result<()> {
     }
 }
 
-/// Removes the oldest segment if it ends at or below `limit`, rolling first if it is the active one. Returns `None` if it removed nothing.
+/// Frees space at once by removing the oldest segment, if it ends at or below `limit`. If that is the active segment, the log is rolled
+/// first. Returns `None` if nothing was removed.
 pub(in crate::manager) fn remove_oldest(log: &Log, limit: Offset) -> Result<Option<Deleted>> {
     if log.segments().len() == 1 && log.size_bytes() > 0 && limit >= log.end_offset() {
         for _ in 0..BORROWED_MAX {
             match log.roll_for_upkeep() {
                 Err(e) if !e.is_no_space() => return Err(e),
-                // The new segment needs an inode.
+                // The disk is too full for the new segment. Spilling one file frees an inode and a few blocks for the next attempt.
                 Err(_) if log.borrow_space()? => {}
                 _ => break,
             }

@@ -11,7 +11,7 @@ use crate::types::{Offset, TimestampMs, TopicPartition};
 #[derive(Debug)]
 pub(crate) struct ForeignCheckpoint {
     path: PathBuf,
-    /// Identifies the file that was read; `None` if there was none.
+    /// The identity, modification time and length of the file that was read; `None` if there was none.
     version: Option<(FileIdentity, TimestampMs, u64)>,
     entries: Offsets,
     is_malformed: bool,

@@ -1,6 +1,9 @@
 //! Truncates or deletes the copy that a move has left unfinished, or sets it aside.
 //!
-//! That copy may be promoted, so it is truncated before its log, and emptied if it has an erased key. It may start before its log.
+//! The copy is a future log, and may one day be promoted. It must not bring back records that were removed from its log. So it is truncated
+//! before its log is, and it is emptied when a key is erased. It may still have records below the start offset of its log.
+//!
+//! A future log is *outdated* while it has yet to apply such a truncation.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -14,15 +17,17 @@ use crate::manager::Role;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 impl Dirs {
-    /// Removes the records from `offset` on from the partition's future log, so that a promotion cannot bring them back. A
-    /// running move does this itself, and for one that is offline the next startup does. The caller does not hold the swap lock.
+    /// Removes the records from `offset` on from the partition's future log, so that a promotion cannot bring them back. If a move is
+    /// running, the move does that itself. If the future log is offline, the next startup does. The caller does not hold the swap lock.
     pub(crate) fn trim_future(&self, partition: &TopicPartition, offset: Offset) -> Result<()> {
         self.registry.outdate_future(partition, offset);
         self.trim_outdated_future(partition)?;
+        // If the future log could not be reached, the offset is stored on disk for the next startup.
         self.mark_if_missed(partition, offset)
     }
 
-    /// Completes a [`Self::trim_future`] that has met a running move.
+    /// Applies the pending truncation to an outdated future log, unless a move is using it. This also completes a `Self::trim_future` that
+    /// was called during a move.
     pub(crate) fn trim_outdated_future(&self, partition: &TopicPartition) -> Result<()> {
         if !self.registry.has_idle_outdated_future(partition) {
             return Ok(());
@@ -52,6 +57,7 @@ impl Dirs {
     /// Truncates a future log to `end`, or further back to the end of its last whole batch.
     fn truncate_copy(&self, dir: &LogDir, future: &Arc<Log>, mut end: Offset) -> Result<()> {
         dir.health().check()?;
+        // An earlier truncation may have failed halfway, and must be completed first.
         future.resume()?;
         while end < future.end_offset() {
             let keeps_records = end > future.start_offset();
@@ -77,9 +83,11 @@ impl Dirs {
         };
         let partition = future.partition();
         dir.health().check()?;
+        // Freezing blocks all changes of the future log while its directory is renamed.
         let frozen = match future.freeze() {
             Ok(frozen) => Some(frozen),
-            // A failed swap may have closed it. A power cut must not give it the partition's name again.
+            // A failed swap may have closed the future log, after renaming it to the partition's name and back. The rename back must be
+            // durable, or power loss could give it that name again.
             Err(e) if e.kind() == ErrorKind::Closed => {
                 let synced = dir.health().sync_removed_names(dir.context.fs());
                 synced.map(|()| None).map_err(|e| dir.record_error(e))?
@@ -120,14 +128,17 @@ impl Dirs {
         registered.is_some_and(|registered| std::ptr::eq(&raw const *registered, future))
     }
 
-    /// Marks the future logs of a partition without a log as `-stray`, in the log directory `only` or in all. A new log beside one would
-    /// share its checkpoint entries, and it may be the last copy of the records. Does nothing while a directory is offline, because the log
-    /// may be there.
+    /// Marks the *orphans* of a partition as `-stray`: its future logs, if it has no current log. `only` restricts that to one log
+    /// directory.
+    ///
+    /// An orphan cannot stay, because a new log beside it would share its checkpoint entries. It is not deleted, because it may be the last
+    /// copy of the records. Does nothing while a directory is offline, because the current log may be there.
     pub(crate) fn set_orphans_aside(
         &self,
         partition: &TopicPartition,
         only: Option<&Path>,
     ) -> Result<()> {
+        // Each item is the directory of a future log, and the log itself unless it has failed to load.
         let orphans = || {
             let failed = self.registry.failed(partition, Role::Future).into_iter();
             let loaded = self
@@ -180,6 +191,7 @@ impl Dirs {
         let stray = dir.path().join(name);
         let fs = dir.context.fs();
         fs.rename(path, &stray).map_err(|e| dir.record_error(e))?;
+        // This records that the log directory needs a sync to make the rename durable.
         dir.health().entry_removed();
         if let Some(future) = future {
             future.mark_deleted();
@@ -208,6 +220,7 @@ impl Dirs {
         let removed = delete_path(dir.path(), partition)?;
         let fs = dir.context.fs();
         fs.rename(path, &removed).map_err(|e| dir.record_error(e))?;
+        // The rename is recorded, so that `sync_removed_names` makes it durable.
         dir.health().entry_removed();
         let synced = match dir.health().sync_removed_names(fs) {
             // The copy has been renamed, so the caller must forget it even if the sync has to wait.

@@ -9,7 +9,7 @@ use crate::io::{
 };
 use crate::manager::for_store::store_file::{has_store_file, read_store_file};
 
-/// The limit in the directory's `klog.store`, or without that file in its `klog.limit`.
+/// Returns the size limit of `dir` in bytes, if it has one. A store keeps it in `klog.store`, and any other directory in `klog.limit`.
 pub(crate) fn read_stored_limit(fs: &dyn FileSystem, dir: &Path) -> Result<Option<u64>> {
     if has_store_file(fs, dir)? {
         return read_store_file(fs, dir).map(|file| file.max_bytes);

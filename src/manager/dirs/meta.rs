@@ -10,8 +10,8 @@ use crate::io::{FileSystem, exists, read_file, replace_file};
 use crate::manager::report::Report;
 
 impl Dirs {
-    /// Writes the `meta.properties` of `dir`, unless it has an equal one. Fails if it has another, or if the values contradict another
-    /// directory.
+    /// Writes the `meta.properties` of `dir`, unless an equal file exists. Fails if a different file exists, or if the values contradict
+    /// those of another directory.
     pub(crate) fn create_meta(
         &self,
         dir: &Path,
@@ -70,6 +70,7 @@ impl Dirs {
     }
 }
 
+/// Reads the `meta.properties` of `dir`. Without that file, no property is set.
 pub(super) fn read_meta(fs: &dyn FileSystem, dir: &Path) -> Result<MetaProperties> {
     let path = dir.join(meta_properties::FILE);
     match read_file(fs, &path)? {
@@ -80,8 +81,9 @@ pub(super) fn read_meta(fs: &dyn FileSystem, dir: &Path) -> Result<MetaPropertie
     }
 }
 
-/// Runs a broker's checks across its directories (manager.md 1.6). Of two that contradict each other, the later one fails.
-pub(super) fn check_ensemble(dirs: &[LogDir], report: &mut Report) {
+/// Checks that the `meta.properties` of the directories fit together, as a broker does (tests/spec/manager.md 1.6). If two contradict each
+/// other, the later directory goes offline.
+pub(super) fn check_meta_agrees(dirs: &[LogDir], report: &mut Report) {
     for (i, dir) in dirs.iter().enumerate().filter(|(_, dir)| dir.is_online()) {
         let own = &dir.meta.read();
         let mut earlier = dirs.iter().take(i).filter(|other| other.is_online());

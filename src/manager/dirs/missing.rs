@@ -1,8 +1,8 @@
 //! Finds the logs whose whole partition directory is gone, although no owner has deleted them.
 //!
-//! The evidence is the recovery point checkpoint, which lists every log. A deleted log keeps its `-delete` directory for as long as that
-//! lists it (`deletions.rs`). The checkpoints keep the entries of a lost log until the loss is accepted. A restored archive names such a log
-//! in `klog.incomplete` instead.
+//! The evidence is the recovery point checkpoint, which lists every log. An entry without a directory means a loss, because a deleted log
+//! keeps its `-delete` directory for as long as it has an entry (`deletions.rs`). The checkpoints keep the entries of a lost log until the
+//! user accepts the loss. In a directory that was restored from an archive, `klog.incomplete` names the lost logs instead.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,8 @@ use crate::types::{Offset, TopicPartition};
 /// A checkpoint can list hundreds of thousands of logs, which no report should name.
 const REPORTED_MAX: usize = 1000;
 
-/// The id in the name of a `-delete` directory that a move has left starts with this many 0xff bytes. It is no proof of a deletion.
+/// A move leaves a `-delete` directory too, which must not count as proof of a deletion. So the id in its name starts with this many 0xff
+/// bytes.
 const MOVED_BYTES: usize = 8;
 
 /// A new path in the log directory `dir` for the old files of a log that has moved.
@@ -50,12 +51,13 @@ pub(crate) struct PresentLogs {
 }
 
 impl PresentLogs {
-    /// Lists `dirs`, for the checkpoints of `own`, which is one of them.
+    /// Lists the partition directories in `dirs`, in order to explain the checkpoint entries of `own`, which is one of `dirs`.
     pub(crate) fn list(fs: &dyn FileSystem, dirs: &[PathBuf], own: &Path) -> Result<Self> {
         let mut found = Self::default();
-        // After a clean shutdown of klog the checkpoints list no deleted log, so an entry is that of a later log with the same name.
-        // Otherwise it may be that of a move's copy, whose log was deleted in another directory.
-        let may_list_deleted = !exists(fs, &own.join(marker::FILE))? || is_brokers(fs, own)?;
+        // After a clean shutdown of klog, the checkpoints list no deleted log. An entry then belongs to a later log of the same name, and a
+        // `-delete` directory does not explain it. Otherwise a deleted log in any directory may explain it, because the entry may be that
+        // of a move's copy.
+        let may_list_deleted = !exists(fs, &own.join(marker::FILE))? || belongs_to_broker(fs, own)?;
         for dir in dirs {
             for entry in fs.list(dir)? {
                 match classify_dir(&entry.name) {
@@ -92,8 +94,8 @@ fn without_id(marked_name: &str) -> &str {
         .map_or(marked_name, |(name, _)| name)
 }
 
-/// The recovery points of the logs that `dir` has lost, and that no other of `dirs` holds, up to a limit. It includes logs without a synced
-/// record, and those of a broker. The owner may be running.
+/// Returns the recovery points of the logs that `dir` has lost and that no other of `dirs` holds, at most `REPORTED_MAX` of them. Unlike
+/// `lost_logs`, it includes a broker's logs, and after a clean shutdown the logs without a synced record. The owner may be running.
 pub(crate) fn missing_logs(fs: &dyn FileSystem, dirs: &[PathBuf], dir: &Path) -> Result<Offsets> {
     // Power loss can take a log that was never flushed.
     let is_clean = exists(fs, &dir.join(marker::FILE))?;
@@ -115,20 +117,21 @@ pub fn lost_logs(
             lost.extend(parse_topic_partition(name));
         }
     }
-    if !lost.is_empty() && is_brokers(fs, dir)? {
+    if !lost.is_empty() && belongs_to_broker(fs, dir)? {
         lost.clear();
     }
     Ok(lost)
 }
 
 /// Whether the directory is a broker's: it has the metadata log, or has `meta.properties` and is not a store.
-fn is_brokers(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+fn belongs_to_broker(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
     let has = |name: &str| exists(fs, &dir.join(name));
     Ok(has(&format!("{CLUSTER_METADATA_TOPIC}-0"))?
         || has(meta_properties::FILE)? && !has(store_file::FILE)?)
 }
 
-/// The recovery points of the logs that the checkpoint of `dir` lists, and that none of `dirs` holds.
+/// The recovery points of the logs that the checkpoint of `dir` lists, and that none of `dirs` holds. A log whose recovery point is 0 has
+/// no synced record, and is returned only if `includes_unsynced` is set.
 fn missing_entries(
     fs: &dyn FileSystem,
     dirs: &[PathBuf],
@@ -146,7 +149,8 @@ fn missing_entries(
             if check_topic(&partition.topic).is_err() {
                 continue;
             }
-            // The file system of a command does not list the logs that it has not selected.
+            // The directory is also looked up by name, because a command's file system hides the logs that it has not selected from
+            // listings.
             if (includes_unsynced || point > Offset::ZERO)
                 && !own.contains(&partition)
                 && !exists(fs, &dir.join(partition.to_string()))?
@@ -169,8 +173,9 @@ fn missing_entries(
     Ok(missing)
 }
 
-/// Gives a lost log an empty directory, in which loading keeps its log end offset. Nobody reads the offsets of the offsets topic, so that
-/// is left to the next commit, which creates it with its configuration.
+/// Creates an empty directory for a lost log. Loading it then restores the log end offset from the recovery point, so no offset is used
+/// twice. The offsets topic is skipped, because nobody relies on the offsets of its records. The next commit creates it with its
+/// configuration.
 pub(crate) fn recreate_lost_log(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -194,6 +199,7 @@ pub(crate) fn accept_missing_logs(
     points.retain(|partition, _| present.contains(partition) || !is_selected(partition));
     let stored = read_incomplete(fs, dir)?;
     let mut remaining = stored.clone();
+    // All lost logs are taken out of the list, and those that are not selected are put back.
     for name in remaining.take_lost().names() {
         if parse_topic_partition(name).is_some_and(|partition| !is_selected(&partition)) {
             remaining.add_lost(name);

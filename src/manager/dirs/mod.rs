@@ -1,6 +1,15 @@
 //! The log directories: their locks, clean-shutdown markers, checkpoint files and pending deletions. Implements manager.md 1.
 //!
 //! A read-only manager starts up on an *overlay*: a file system that keeps its changes in memory.
+//!
+//! Terms:
+//!
+//! - The *marker* is Kafka's clean-shutdown file.
+//! - The *health* of a directory is the state that it shares with its logs, such as whether it is offline or full. It also writes the
+//!   checkpoint files and the journal.
+//! - A partition directory is *marked* if its name ends in a random id and `-delete`, `-future` or `-stray`. A stray one is set aside: it
+//!   is neither loaded nor removed.
+//! - To *promote* a future log is to make it the current log, because the original is lost.
 
 mod case_folding;
 mod checkpoints;
@@ -73,8 +82,10 @@ pub(super) struct Dirs {
     all: Vec<LogDir>,
     /// The cleaner checkpoints that have been read. Held while such a file is read, changed and written.
     cleaner_offsets: Mutex<BTreeMap<PathBuf, Buffered>>,
-    /// Held from the rename of a future log until it is unregistered. A closed one has no lock of its own.
+    /// Held while a future log is deleted, from the rename of its directory until it is unregistered. The log's own lock is not enough,
+    /// because a closed log cannot be locked.
     removing_future: Mutex<()>,
+    /// The `klog.store` files of the directories that belong to a store.
     store_files: StoreFiles,
     deletions: Deletions,
     registry: Arc<Registry>,
@@ -91,7 +102,7 @@ impl Dirs {
             }
         }
         Self {
-            deletions: deletions.inherited(&all),
+            deletions: deletions.end_startup(&all),
             all,
             cleaner_offsets: Mutex::default(),
             removing_future: Mutex::default(),
@@ -113,6 +124,7 @@ impl Dirs {
         self.all.iter().filter(|dir| dir.is_online())
     }
 
+    /// The log directory that holds `log`.
     pub(super) fn of(&self, log: &Log) -> Option<&LogDir> {
         self.all.iter().find(|dir| dir.holds(log))
     }
@@ -125,6 +137,7 @@ impl Dirs {
         })
     }
 
+    /// The log directory that holds the partition directory `path`.
     pub(super) fn parent_of(&self, path: &Path) -> Option<&LogDir> {
         self.all.iter().find(|dir| dir.is_parent_of(path))
     }
@@ -137,7 +150,8 @@ impl Dirs {
         })
     }
 
-    /// Writes the checkpoints of a directory whose `logs` were all closed, and then its marker with the broker `epoch`.
+    /// Completes the clean shutdown of a directory whose `logs` are all closed. Removes its journal, writes its checkpoints, and last
+    /// writes its marker with the broker `epoch`, which is negative if there is none.
     pub(super) fn shut_down(&self, dir: &LogDir, logs: &[Arc<Log>], epoch: i64) -> Result<()> {
         if let Some(failure) = dir.health.failure() {
             return Err(failure);
@@ -147,13 +161,14 @@ impl Dirs {
         self.flush_cleaner_offsets(dir)?;
         self.checkpoint_logs(dir, logs, Urgency::AtClose)?;
         dir.sync().map_err(|e| dir.record_error(e))?;
+        // The checkpoints that had to wait for space or a file descriptor must be durable before the marker.
         dir.health.write_postponed(fs)?;
         // A log that failed to load was not shut down cleanly either.
         if !dir.failed_partitions(&self.registry).is_empty() {
             return Ok(());
         }
         let path = dir.path.join(marker::FILE);
-        // Without a broker epoch, an empty marker means the same as a whole one.
+        // Only the broker epoch needs a sync of the file. Without one, a marker whose content is lost means the same as a complete one.
         let written = write_marker(fs, &path, &marker::write(epoch));
         let written = written.and_then(|file| if epoch < 0 { Ok(()) } else { file.sync() });
         let synced = written.and_then(|()| dir.sync());
@@ -173,11 +188,13 @@ pub(super) struct LogDir {
     health: Arc<DirHealth>,
     /// The content of its `meta.properties`.
     meta: RwLock<MetaProperties>,
+    /// Whether the previous owner shut down cleanly.
     was_clean: bool,
     /// Whether it was online at the end of startup, so that the manager knows all its logs.
     was_loaded: bool,
+    /// The partitions that may be on disk here, although the manager has no log of them here.
     unserved: Unserved,
-    /// The intents of moves out of this directory that could not be cleared.
+    /// The move intents (`move_intent.rs`) that are still on disk here, because their removal has failed.
     left_intents: Mutex<Vec<MoveIntent>>,
     /// Whether it has rejected the last attempt to create a log in it.
     rejects_logs: AtomicBool,
@@ -185,12 +202,13 @@ pub(super) struct LogDir {
     lock: Mutex<Option<Arc<dyn FileLock>>>,
     /// The checkpoints read at startup. Afterwards only the entries of the logs that failed to load remain.
     checkpoints: Checkpoints,
-    /// Whether those files claimed more than startup found.
+    /// Whether those files list a log that startup did not find, or an offset beyond what it loaded.
     had_stale_checkpoints: bool,
     /// Held from collecting the offsets until they are written, so that older offsets never overwrite newer ones.
     checkpointing: Mutex<checkpoints::Listed>,
     /// The cleaner checkpoint, for a read-only manager.
     owners_cleaner_offsets: Mutex<ForeignCheckpoint>,
+    /// The atomic writes that wait to be stored in this directory.
     writes: WriteQueue<Vec<Item>, Outcome<()>>,
 }
 
@@ -253,7 +271,8 @@ impl LogDir {
         let may_have_lost = findings.iter().any(|found| found.status.is_some());
         report.extend(findings);
         if may_have_lost {
-            // The recovery points may have been raised. The first read has reported any malformed file.
+            // A finding with a status means that acknowledged writes may be lost. The replay may then have raised the recovery points, so
+            // they are read again. The first read has already reported any malformed file.
             self.checkpoints = Checkpoints::read(self.context.fs(), &self.path, |_, _| {})?;
         }
         Ok(())
@@ -334,7 +353,7 @@ impl LogDir {
         self.sync()
     }
 
-    /// The place of a log that is stored in `path`, for [`Context::open_log`].
+    /// Describes the partition directory `path` in this log directory, for `Context::open_log`.
     pub(super) fn place(&self, partition: &TopicPartition, path: &Path) -> LogPlace {
         LogPlace {
             partition: partition.clone(),
@@ -352,7 +371,7 @@ impl LogDir {
         let has_marker = exists(fs, &marker)?;
         // The content is only needed to restore the marker. An oversized one is restored empty.
         let content = read_parsed(fs, &marker, SMALL_FILE_BYTES_MAX, |read| Ok(read.to_vec()))?;
-        // Beside a read-only manager, an owner that is starting may remove it first.
+        // If this manager is read-only, an owner that is starting may remove the marker first.
         self.was_clean = has_marker && remove_file_if_exists(fs, &marker)?;
         if !self.was_clean {
             if self.is_unused(fs)? {
@@ -369,8 +388,9 @@ impl LogDir {
         Ok(Shutdown::Clean)
     }
 
-    /// Whether no owner has used the directory, so that a killed one has left nothing to sync. It has no log, and never had
-    /// a marker: every shutdown makes the high watermark checkpoint durable before that.
+    /// Whether no owner has used the directory yet, so that a killed owner cannot have left anything to sync. Such a directory has no log
+    /// and no store file. It has no high watermark checkpoint either, which shows that it never had a marker: every shutdown makes that
+    /// checkpoint durable before it writes the marker.
     fn is_unused(&self, fs: &dyn FileSystem) -> Result<bool> {
         let is_used = |entry: &DirEntry| {
             entry.kind == EntryKind::Dir

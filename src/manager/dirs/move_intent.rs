@@ -1,10 +1,12 @@
 //! The *move intent*, a note on disk with which startup completes a move that a crash interrupted. Implements
 //! tests/spec/manager.md 9.5.
 //!
-//! For a moment both log directories have the partition. Before that, while the copy is complete and appends wait, the source
-//! gets a `-delete` directory, which Kafka removes too, with the new path in it. A startup that finds the note and both copies
-//! keeps the new one. Otherwise it removes the note before any append can make it wrong. While an offline directory
-//! may hold the new copy, the note stays and the log is not served: see `startup/moves.rs`.
+//! A move ends by renaming its copy, so for a moment both log directories have the partition. The note says which of the two is newer. It
+//! is written before that rename, when the copy is complete and appends are blocked. It is a file with the new path, inside a `-delete`
+//! directory of the source, so that Kafka would remove it too.
+//!
+//! If startup finds the note and both copies, it keeps the new one. Otherwise it removes the note, before an append can make the note
+//! wrong. While an offline directory may hold the new copy, the note stays and the log is not served: see `startup/moves.rs`.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -22,8 +24,8 @@ use crate::types::TopicPartition;
 /// The file in the `-delete` directory that holds the new path.
 const FILE: &str = "moved-to";
 
-/// The id in the name of a note starts with these bytes of the id in the name of the copy. The rest is random, because a resumed move
-/// writes another note while the last one may wait for its deletion.
+/// The directory names of a note and of the move's copy each contain an id. The two ids share this many leading bytes, which links the note
+/// to its copy. The rest is random, because a resumed move writes another note while the last one may still wait for its deletion.
 const SHARED_ID_BYTES: usize = 8;
 
 /// The intent to move a log from one directory to another.
@@ -33,6 +35,7 @@ pub(in crate::manager) struct MoveIntent {
     pub(in crate::manager) from: PathBuf,
     /// The partition directory after the move.
     pub(in crate::manager) to: PathBuf,
+    /// The `-delete` directory that holds the note.
     note: PathBuf,
 }
 
@@ -121,7 +124,8 @@ impl MoveIntent {
         Ok(())
     }
 
-    /// An incomplete note is ignored: it was not durable at the crash, so the copy had not replaced the log yet.
+    /// Parses the `content` of a note in the log directory `dir`: one line with the name of the old directory, and one with the new path.
+    /// Returns `None` for an incomplete note. It was not durable at the crash, so the copy had not replaced the log yet.
     fn parse(dir: &Path, note: PathBuf, content: &[u8]) -> Option<Self> {
         let content = content.strip_suffix(b"\n")?;
         let line_end = content.iter().position(|&byte| byte == b'\n')?;
@@ -155,7 +159,7 @@ impl MoveIntent {
         self.leave_in(dir);
     }
 
-    /// Remembers that the note could not be cleared.
+    /// Remembers that the note is still on disk in `dir`, so that `Self::clear_left` can remove it later.
     pub(crate) fn leave_in(&self, dir: &LogDir) {
         dir.left_intents.lock().push(self.clone());
     }

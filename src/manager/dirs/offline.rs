@@ -1,7 +1,8 @@
 //! Decides whether a log may be created, moved or deleted while a log directory is offline.
 //!
-//! A partition that exists in two directories cannot be served, and the records of one copy have to be given up. So a log is created
-//! only if no offline directory can hold it, and is neither moved nor deleted while another directory holds what its last move has left.
+//! A partition that exists in two directories cannot be served, and the records of one copy have to be given up. Two rules prevent that. A
+//! log is created only if no offline directory can hold it. A log is neither moved nor deleted while its last move has left a second copy
+//! in another directory.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,8 @@ pub(crate) enum History {
     Unknown,
     /// The application guarantees that no earlier run has left the log in a directory.
     IsNew,
-    /// It is one of klog's own logs, for which nobody can guarantee that. Only a directory that startup has loaded is known to lack it.
+    /// It is one of klog's own logs, such as the offsets log, whose past the application does not know. An offline directory may hold it,
+    /// unless startup loaded that directory and did not find it there.
     Internal,
 }
 
@@ -31,7 +33,7 @@ pub(crate) enum History {
 pub(in crate::manager) struct Unserved(Mutex<BTreeSet<TopicPartition>>);
 
 impl Unserved {
-    /// Must precede a change that can leave the partition's directory on disk.
+    /// Records that the partition may be on disk here. Call this before a change whose failure can leave its directory behind.
     pub(in crate::manager) fn add(&self, partition: &TopicPartition) {
         self.0.lock().insert(partition.clone());
     }
@@ -91,8 +93,8 @@ impl Dirs {
             .find(|dir| dir.unserved.contains(partition) && !dir.holds(log) && is_still_there(dir))
     }
 
-    /// Fails if a move has left the log in another directory too. Startup can then tell which of the two is the log, but only while the
-    /// other one is still in its place.
+    /// Fails if a move has left a second copy of the log in another directory. Call this before the log is moved or deleted: startup can
+    /// tell which copy is the newer one only while both are still in their places.
     pub(in crate::manager) fn check_single(&self, log: &Log) -> Result<()> {
         let Some(dir) = self.with_second_copy(log) else {
             return Ok(());
@@ -111,8 +113,8 @@ impl Dirs {
         Err(Error::new(kind, text).in_partition(log.partition().partition))
     }
 
-    /// Fails if a change of the log's files may be lost. A move that could be neither completed nor undone leaves its source broken, and
-    /// the next startup uses the target's copy.
+    /// Fails if the next startup may discard this log's files in favour of a second copy, so that a change to them would be lost. That
+    /// happens after a move that could be neither completed nor undone. Such a move marks the log as broken.
     pub(in crate::manager) fn check_not_superseded(&self, log: &Log) -> Result<()> {
         match self.with_second_copy(log) {
             Some(_) => log.check_not_broken(),
@@ -139,7 +141,7 @@ impl Dirs {
         }
     }
 
-    /// Fails with KAFKA_STORAGE_ERROR if a new log of `partition` could be the second one.
+    /// Fails with KAFKA_STORAGE_ERROR if `partition` may already have a log in an offline directory. Call this before creating its log.
     pub(in crate::manager) fn check_absent(
         &self,
         partition: &TopicPartition,

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::limit::{read_stored_limit, store_limit};
-use super::meta::{check_ensemble, read_meta};
+use super::meta::{check_meta_agrees, read_meta};
 use super::siblings::{empty_mount_points, store_siblings};
 use super::{LOCK_FILE, LogDir};
 use crate::error::{Error, ErrorKind, Result};
@@ -45,6 +45,7 @@ pub(in crate::manager) fn open_dirs(
     }
     options.config.broker.check_dirs(&options.dirs)?;
     let mut dirs: Vec<LogDir> = Vec::new();
+    // The canonical paths so far, which reveal a directory that is named twice or is inside another.
     let mut seen: Vec<PathBuf> = Vec::new();
     let paths = options.dirs.iter().map(|given| absolute(given));
     let paths = paths.collect::<Result<Vec<_>>>()?;
@@ -93,6 +94,7 @@ pub(in crate::manager) fn open_dirs(
     ensure_any_online(&dirs)?;
     for dir in dirs.iter().filter(|dir| dir.is_online()) {
         match lock_dir(fs, context.disk(), &dir.path) {
+            // The health remembers the lock, so that it can later check that this process still owns the directory.
             Ok(Some(lock)) => *dir.lock.lock() = Some(dir.health.record_lock(lock)),
             Ok(None) => {
                 return Err(Error::new(
@@ -115,7 +117,7 @@ pub(in crate::manager) fn open_dirs(
             Err(e) => dir.fail(e, report),
         }
     }
-    check_ensemble(&dirs, report);
+    check_meta_agrees(&dirs, report);
     open_spaces(&dirs, options, context, report)?;
     for dir in dirs.iter().filter(|dir| dir.is_online()) {
         if let Err(e) = create_checkpoints(fs, &dir.path) {
@@ -223,9 +225,9 @@ fn store_stated_limit(dir: &LogDir, limit: Option<u64>, context: &Context, repor
 fn create_checkpoints(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     for path in [RECOVERY_POINT_FILE, LOG_START_FILE].map(|name| dir.join(name)) {
         match fs.open(&path, OpenMode::Create) {
-            // A missing checkpoint file is read as an empty one.
+            // The files are optional, because a missing checkpoint is read as an empty one.
             Err(e) if e.is_no_space() => break,
-            // Another user has written it. It is only ever replaced.
+            // The file exists and belongs to another user. That is no obstacle, because a checkpoint is replaced by a rename.
             Err(e) if e.os_errno() == Some(libc::EACCES) && fs.stat(&path).is_ok() => {}
             opened => drop(opened?),
         }
@@ -233,18 +235,21 @@ fn create_checkpoints(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// What an unfinished copy into `dir` may have left out. Empty if there is none.
+/// Reads the `klog.incomplete` of `dir`, which names what an unfinished copy or restore may have left out. The result is empty if there is
+/// no such file.
 pub(crate) fn read_incomplete(fs: &dyn FileSystem, dir: &Path) -> Result<Incomplete> {
     let path = dir.join(incomplete::FILE);
     let parse = |content: &[u8]| Ok(Incomplete::parse(content));
     let read = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, parse)?;
-    // A file that is too large to read still marks the directory: unlike `default`, `parse` never returns an empty result.
+    // A file that is too large to read must still mark the directory as incomplete. Parsing no bytes yields one entry that stands for
+    // unknown content, whereas `default` has no entry.
     Ok(read.map_or_else(Incomplete::default, |parsed| {
         parsed.unwrap_or_else(|_| Incomplete::parse(&[]))
     }))
 }
 
-/// Counts the files of a directory as its owner does, which may be running. Nothing is changed.
+/// Measures the space that the files of `dir` use against its size `limit`, in the same way as its owner does. The owner may be running,
+/// and nothing is changed.
 pub(crate) fn count_files(
     fs: &Arc<dyn FileSystem>,
     dir: &Path,
@@ -258,7 +263,8 @@ pub(crate) fn count_files(
     Ok(space)
 }
 
-/// Whether `klog.dir.max.bytes` counts an entry of a log directory. The files of other programs may vanish unnoticed.
+/// Whether `klog.dir.max.bytes` counts an entry of a log directory. The files of other programs are not counted, because klog would not
+/// notice their removal.
 fn is_stored_by_klog(entry: &DirEntry) -> bool {
     if entry.kind == EntryKind::Dir {
         return classify_dir(&entry.name) != DirKind::Unknown;
@@ -358,9 +364,10 @@ fn unfinished_restore(dir: &Path) -> Error {
     Error::new(ErrorKind::CorruptState, text).in_file(dir)
 }
 
-/// Locks a log directory. On a full disk the lock file borrows from the reserve. If there is still no inode for it, removes an offset
-/// index, which loading rebuilds. That is safe without the lock: a directory that is in use has a lock file. Returns `None` if another
-/// owner has the lock.
+/// Locks a log directory. Returns `None` if another owner has the lock. `disk` is the file system beneath the size limits.
+///
+/// On a full disk, the lock file takes its space from the reserve. If there is still no inode for it, an offset index is removed, which
+/// loading rebuilds. That is safe without the lock, because it happens only if there is no lock file, so the directory is not in use.
 fn lock_dir(
     fs: &dyn FileSystem,
     disk: &Arc<dyn FileSystem>,

@@ -1,11 +1,11 @@
 //! Remembers a truncation or an erasure that a future log may have missed, in the log's `klog.outdated`, and applies it later.
 //!
-//! Comparing the two logs cannot replace that file. A log that has lost records looks like a truncated one, and its future log may
-//! then be their last copy.
+//! The file is the *mark*: it holds the offset from which the future log must lose its records. Comparing the two logs cannot replace it. A
+//! log that has lost records looks like a truncated one, and its future log may then be their last copy.
 //!
-//! A future log can miss a change while its directory is offline, after it has failed to load, and during a move. If the log is lost
-//! before the next startup, or was truncated by a manager that was not given the other directory, the promoted copy is an older
-//! state, like a backup.
+//! A future log can miss a change while its directory is offline, after it has failed to load, and during a move. The mark does not help in
+//! two cases: the log is lost before the next startup, or the manager that truncated it was not given the other directory. A promoted copy
+//! then shows an older state, like a backup.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ use crate::manager::Role;
 use crate::types::{Offset, TopicPartition};
 
 impl Dirs {
-    /// Whether the partition may have a future log that is out of reach: offline, not loaded, or in use by a move that may be killed.
+    /// Whether the partition may have a future log that a truncation cannot reach now: it is offline, has failed to load, or is in use by a
+    /// move. That move would truncate it, but the process may be killed first.
     fn may_miss_future(&self, partition: &TopicPartition) -> bool {
         !self.are_all_online()
             || !self.registry.failed(partition, Role::Future).is_empty()
@@ -63,8 +64,8 @@ impl Dirs {
         }
     }
 
-    /// Truncates the future log of a log that has just loaded, if its `klog.outdated` says so. Returns the text to report, if any. A
-    /// failure does not affect the log.
+    /// Applies the `klog.outdated` of a log that has just loaded: truncates its future log to the offset in that file. Returns the text to
+    /// report, or `None` if there was nothing to truncate. A failure does not affect the log itself.
     pub(crate) fn trim_as_marked(&self, log: &Log) -> Option<String> {
         let dir = self.of(log)?;
         if self.all().len() <= 1 {
@@ -76,6 +77,7 @@ impl Dirs {
         let path = log.dir().join(FILE);
         let fs = dir.context.fs();
         let stored = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, outdated::parse);
+        // This returns if there is no file. An I/O error and a malformed file both become the error in `stored`.
         let stored = stored.transpose()?.and_then(|parsed| parsed);
         let Some(future) = self.registry.future(partition) else {
             let _no_swap = self.registry.block_swaps();

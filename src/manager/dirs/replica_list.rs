@@ -13,7 +13,7 @@ use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
 use crate::log::{Log, Urgency};
 use crate::types::{Offset, TopicPartition};
 
-/// The content of the file.
+/// The content of `klog.replica-checkpoint`. It has the format of a checkpoint, in which every offset is 0.
 #[derive(Debug, Default)]
 pub(crate) struct ReplicaList(Offsets);
 
@@ -29,8 +29,9 @@ impl ReplicaList {
         self.0.contains_key(partition)
     }
 
-    /// Lists the replicas among `logs`, and keeps the entries of the future and failed logs, which have `recovery_points` too.
-    /// A lack of space or descriptors leaves that to the next checkpoint.
+    /// Brings the file up to date before `recovery_points` are checkpointed. Each of the current `logs` is listed if it is a replica. Any
+    /// other entry stays only if it has a recovery point, as future and failed logs do. If space or file descriptors are lacking, the next
+    /// checkpoint tries again.
     pub(super) fn update(
         &mut self,
         dir: &LogDir,
@@ -55,6 +56,7 @@ impl ReplicaList {
         }
     }
 
+    /// Durably adds or removes one partition.
     pub(super) fn set(
         &mut self,
         dir: &LogDir,

@@ -1,6 +1,8 @@
 //! Distinguishes an empty mount point from a new disk. Each directory of a manager stores the ids of all, its *siblings*, in `klog.dirs`.
 //!
 //! Otherwise the logs of a disk that is not mounted would be created again, and their offsets would be given out twice.
+//!
+//! The file holds the directory's own id, and one `Member` for each sibling, including itself. A member is an id and a hash of its path.
 
 use std::path::{Path, PathBuf};
 
@@ -23,7 +25,8 @@ fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Siblings>> {
     Ok(found.and_then(Result::ok).flatten())
 }
 
-/// Returns an error for each of the absolute `paths` that is empty or missing, although a sibling belongs there.
+/// Returns an error for each of the absolute `paths` that looks like an unmounted disk: it is empty or missing, although the other
+/// directories list a sibling that belongs there.
 pub(crate) fn empty_mount_points(fs: &dyn FileSystem, paths: &[PathBuf]) -> Vec<Error> {
     if paths.len() < 2 {
         return Vec::new();
@@ -42,7 +45,8 @@ pub(crate) fn empty_mount_points(fs: &dyn FileSystem, paths: &[PathBuf]) -> Vec<
     if members.iter().all(is_present) {
         return Vec::new();
     }
-    // If a directory is no longer at its stored path, the stored paths of its siblings mean nothing either.
+    // A sibling is missing. It belongs at its stored path, unless some directory is no longer at its own. The stored paths then mean
+    // nothing, and the sibling may belong at any of `paths`.
     let mut has_moved = false;
     for (path, file) in paths.iter().zip(&files) {
         if let Some(file) = file {
@@ -81,7 +85,8 @@ pub fn check_all_named(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Result<()> {
         .collect();
     for file in &files {
         let is_named = |member: &Member| files.iter().any(|named| named.id == member.id);
-        // A named directory without the file has been restored in the place of a member.
+        // A member's id may be absent although enough directories are named. One of them was then restored in the place of that member, and
+        // has no file yet.
         if dirs.len() < file.members.len() && !file.members.iter().all(is_named) {
             return Err(Error::invalid_argument(format!(
                 "the program has {} log directories, and a topic may have partitions in each; name them all, separated by commas, or \
@@ -114,8 +119,9 @@ pub(super) fn store_siblings(
     report: &mut Report,
 ) {
     let is_program = options.config.purpose() == Purpose::Program;
-    let is_brokers = dirs.iter().any(|dir| dir.id().is_some());
-    if options.config.broker.follows_kafka || !is_program && is_brokers {
+    // A directory has this id only from a `meta.properties`.
+    let belongs_to_broker = dirs.iter().any(|dir| dir.id().is_some());
+    if options.config.broker.follows_kafka || !is_program && belongs_to_broker {
         return;
     }
     let fs = context.fs();
@@ -156,8 +162,8 @@ pub(super) fn store_siblings(
     }
 }
 
-/// Makes siblings of the directories that a copy or a restore has `filled`, unless they are a broker's or have siblings already. Their files
-/// will be opened at `paths`.
+/// Makes siblings of the directories that a copy or a restore has `filled`, unless they belong to a broker or have siblings already.
+/// `paths` says, in the same order, where each directory will be when a manager opens it.
 pub(crate) fn link_siblings(
     fs: &dyn FileSystem,
     filled: &[PathBuf],

@@ -15,7 +15,8 @@ use crate::manager::{Access, FailedLog, HighWatermarks, Role};
 use crate::types::Offset;
 
 impl Plan<'_> {
-    /// Reads the checkpoints of the directories, and returns the lost logs that must fail. A directory in which that fails goes offline.
+    /// Reads the checkpoints of the directories, and looks for the logs that they list but that are gone. Returns those that must be
+    /// registered as failed. A directory goes offline if it cannot be read or searched.
     pub(super) fn read_checkpoints(
         &self,
         dirs: &mut [LogDir],
@@ -48,8 +49,10 @@ impl Plan<'_> {
         failed
     }
 
-    /// Returns the lost logs of `dir` that must fail. Gives one whose loss is accepted an empty directory, in which loading then keeps its
-    /// log end offset, or truncates a replica. `dirs` are the online directories.
+    /// Applies the corruption policy to each lost log of `dir`, and returns those that must fail. `dirs` are the online directories.
+    ///
+    /// If the policy accepts a loss, the log gets an empty directory. Loading then restores its log end offset, or truncates it if it is a
+    /// replica.
     fn check_lost_logs(
         &self,
         dir: &LogDir,
@@ -63,8 +66,10 @@ impl Plan<'_> {
         for partition in dir.lost_logs(dirs)? {
             let path = dir.partition_path(&partition);
             let rules = rules.of_log(&path);
-            // A repair has already accepted the losses of the logs that it works on.
+            // A log is *spared* if this command must not change it, because it works on other logs. That holds for any log that is still
+            // lost during a repair, which has already accepted the losses of the logs that it works on.
             let is_spared = rules.is_spared || matches!(rules.custody, Custody::Repair);
+            // `stated` is the value of `klog.on.corruption`, if that is set.
             let policy = match rules.stated {
                 _ if is_spared => Policy::Fail,
                 None if options.config.broker.follows_kafka => Policy::Kafka,

@@ -1,6 +1,8 @@
 //! Startup: opens the directories, then loads every log in them, in parallel. Implements manager.md 2.
 //!
 //! A `Job` is one log to load. `Plan` lists the jobs, and removes those of the logs that must not be served.
+//!
+//! A read-only manager runs the same steps on an *overlay*: a file system that keeps its changes in memory.
 
 mod lost_logs;
 mod moves;
@@ -25,6 +27,7 @@ use crate::log::{FindingKind, LoadNotes, Log, SpareThreads, check_link};
 
 use planning::{Job, Plan, read_topics, without_duplicates};
 
+/// A job, and its loaded log with the findings about it.
 type Outcome = (Job, Result<(Log, LoadNotes)>);
 
 /// Loads the logs. Returns them, their directories and the stored configuration of their topics.
@@ -44,16 +47,19 @@ pub(super) fn load(
         let subject = (Path::new(""), None);
         report.add(FindingKind::Config, subject, warning.to_string());
     }
+    // `opening` holds the progress counters that other threads can read.
     let opening = options.progress.take().unwrap_or_default();
     let mut dirs = open_dirs(options, context, report)?;
     opening.begin(dirs.iter().map(|dir| dir.path().to_path_buf()));
-    let (mut jobs, registry) = (Vec::new(), Arc::new(Registry::new(context)));
+    let mut jobs = Vec::new();
+    let registry = Arc::new(Registry::new(context));
     let plan = Plan {
         options,
         opening: &opening,
         spare_threads: Arc::default(),
         deletions: Deletions::default(),
     };
+    // For each listed directory, its index and the recovery progress that is stored once all logs are loaded.
     let mut recoveries = Vec::new();
     let lost = plan.read_checkpoints(&mut dirs, context.shared().corruption(), report);
     for (index, dir) in dirs.iter_mut().enumerate() {
@@ -76,6 +82,7 @@ pub(super) fn load(
     }
     plan.drop_second_offsets_logs(&dirs, &mut jobs, report)?;
     let (spare_threads, deletions) = (plan.spare_threads, plan.deletions);
+    // A read-only manager discards its overlay here, and reads the real files from now on.
     options.fs = context.shared_fs();
     let topics = read_topics(options, &dirs, &mut jobs, report)?;
     jobs = without_duplicates(jobs, &registry, report);
@@ -85,6 +92,7 @@ pub(super) fn load(
     let load = |job: Job| {
         let place = dirs[job.dir].place(&job.partition, &job.path);
         let outcome = context.open_log(place, &job.options).map_err(|e| {
+            // If the partition directory is a dangling link, that explains the failure better than "not found".
             let link = e
                 .is_not_found()
                 .then(|| link_error(context.fs(), &job.path));
@@ -105,6 +113,7 @@ pub(super) fn load(
             Ok((log, notes)) => {
                 report.add_loaded(subject, notes);
                 let stored = dirs[job.dir].checkpoints().stored(&job.partition);
+                // The program may still open the log as a replica, which then resumes at this high watermark.
                 log.published().keep_loaded_watermark(stored.high_watermark);
                 match job.role {
                     Role::Current => registry.update().add(&Arc::new(log)),
@@ -127,7 +136,8 @@ pub(super) fn load(
     Ok((registry, dirs, topics))
 }
 
-/// Loads all logs, with several threads if there are several logs. Returns the outcomes in no particular order.
+/// Calls `run` for each job, in up to `threads` threads. Returns the outcomes in no particular order. `spare` counts the threads that a log
+/// may start in addition, to recover its segments in parallel.
 fn load_all(
     run: impl Fn(Job) -> Outcome + Sync,
     spare: &SpareThreads,
@@ -136,7 +146,7 @@ fn load_all(
 ) -> Vec<Outcome> {
     let all_threads = threads;
     let threads = threads.min(jobs.len());
-    // Threads without a log of their own, and those that have finished, help to recover the segments of other logs.
+    // The threads that get no log of their own are spare from the start. Each worker becomes spare when it has finished.
     spare.add(all_threads - threads);
     if threads <= 1 {
         return jobs.into_iter().map(run).collect();

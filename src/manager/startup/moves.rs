@@ -1,9 +1,9 @@
 //! Completes or cancels the moves whose last step was interrupted, so that each partition is loaded from one directory. Implements
 //! tests/spec/manager.md 9.5.
 //!
-//! The source of such a move has a [`MoveIntent`] and the old log. The source may have been offline since, so the log may have moved
-//! again, or may have been deleted and re-created. The old log is served only if no directory can hold a newer one. That is certain
-//! if the copy of its move is still a future log.
+//! The source directory of such a move still has the *old log*, and a `MoveIntent`: the note that names the new path. The source may have
+//! been offline since, so the log may have moved again, or may have been deleted and re-created. The old log is served only if no directory
+//! can hold a newer one. That is certain if the copy of its move is still a future log.
 
 use std::path::{Path, PathBuf};
 use std::sync::Weak;
@@ -23,11 +23,11 @@ use crate::manager::{Access, Role};
 enum Decision<'a> {
     /// The move has not taken place, or the old log is already gone.
     Cancel,
-    /// This log has replaced it.
+    /// The log `newer` has replaced the old log.
     Replace { old: &'a Job, newer: &'a Job },
-    /// Its copy has been deleted since, in this directory.
+    /// The move has taken place, and the log has since been deleted in the directory `target`.
     Deleted { old: &'a Job, target: &'a LogDir },
-    /// This directory may hold a newer log.
+    /// The directory `offline` may hold a newer log, so the old log is not served for now.
     Postpone { old: &'a Job, offline: &'a LogDir },
 }
 
@@ -38,7 +38,8 @@ fn is_before_rename(intent: &MoveIntent, jobs: &[Job]) -> bool {
 }
 
 impl Plan<'_> {
-    /// Removes the jobs of the old logs that must not be served. A directory in which that fails goes offline.
+    /// Settles each interrupted move, and removes the jobs of the old logs that must not be served. A directory in which that fails goes
+    /// offline.
     pub(super) fn complete_moves(
         &self,
         dirs: &[LogDir],
@@ -56,6 +57,7 @@ impl Plan<'_> {
             let fs = &*self.options.fs;
             let mut synced = Ok(());
             if self.options.access == Access::Own && dirs.len() > 1 {
+                // An intent that an earlier owner has removed must not return after power loss.
                 synced = MoveIntent::sync_cleared(fs, dir.path());
             }
             match synced.and_then(|()| MoveIntent::find_all(fs, dir.path())) {
@@ -78,8 +80,7 @@ impl Plan<'_> {
         }
     }
 
-    /// Decides what happens to the old log of one move. `sources` are the old logs of the moves that may have taken place. Any of them may
-    /// be outdated, so it replaces only a log that was moved to it.
+    /// Decides what happens to the old log of one move. `sources` are the paths of the old logs of all moves that may have taken place.
     fn decide<'a>(
         &self,
         intent: &MoveIntent,
@@ -94,6 +95,8 @@ impl Plan<'_> {
         if !sources.contains(&&*old.path) {
             return Decision::Cancel;
         }
+        // The log at the target of this move is newer. So is any other log of the partition, unless it is in `sources`, because it may then
+        // be outdated itself.
         let replaces_old = |job: &&Job| {
             job.path == intent.to
                 || job.partition == old.partition && !sources.contains(&&*job.path)
@@ -101,6 +104,8 @@ impl Plan<'_> {
         if let Some(newer) = current().find(replaces_old) {
             return Decision::Replace { old, newer };
         }
+        // A deleted log of this name in another directory shows that the log was deleted after its move. That is trusted only if all
+        // directories are online, and if that directory holds no old log itself.
         let mut others = dirs.iter().filter(|dir| !dir.is_parent_of(&old.path));
         if let Some(target) =
             others.find(|dir| self.deletions.has_deleted(dir.path(), &old.partition))
@@ -155,6 +160,7 @@ impl Plan<'_> {
                 );
                 let error = Error::new(ErrorKind::DirOffline, text);
                 old.fail(error, dir.path(), registry, report);
+                // The next startup needs the intent in order to decide again.
                 intent.keep(&self.deletions);
                 return Ok(());
             }
@@ -162,6 +168,7 @@ impl Plan<'_> {
         intent.clear(&*self.options.fs)
     }
 
+    /// Durably renames the old log to `-stray`, so that it is neither loaded nor removed. Returns its new path.
     fn keep_as_stray(&self, dir: &LogDir, old: &Job) -> Result<PathBuf> {
         let name = marked_dir_name(&old.partition, Uuid::random()?, "stray");
         let stray = dir.path().join(name);
@@ -187,6 +194,7 @@ impl Plan<'_> {
                 stray.display()
             ));
         }
+        // The old directory is renamed to `-delete`, and removed after the usual delay.
         let removed = intent.retire_source(fs, &old.partition)?;
         dir.sync()?;
         self.deletions.schedule(dir, removed, Weak::new());

@@ -17,7 +17,7 @@ use crate::log::{FindingKind, LoadOptions, SpareThreads, check_link};
 use crate::manager::dirs::{Deletions, LogDir, load_options, read_incomplete};
 use crate::manager::registry::Registry;
 use crate::manager::report::{Report, log_in};
-use crate::manager::topics::{BrokerView, REPLAYED_MAX, StoredTopics, unmanaged_warning};
+use crate::manager::topics::{BrokerView, StoredTopics, WARNINGS_MAX, unmanaged_warning};
 use crate::manager::{Access, HighWatermarks, ManagerOptions, OpenProgress, Role};
 use crate::types::TopicPartition;
 
@@ -40,17 +40,21 @@ impl Job {
     }
 }
 
-/// The arguments that are the same for every directory.
+/// What the steps before loading share across all directories.
 pub(super) struct Plan<'a> {
     pub(super) options: &'a ManagerOptions,
+    /// The progress counters that other threads read.
     pub(super) opening: &'a OpenProgress,
+    /// How many threads are idle, so that a log may use them to recover its segments.
     pub(super) spare_threads: Arc<SpareThreads>,
+    /// The `-delete` directories that were found or created so far.
     pub(super) deletions: Deletions,
 }
 
 impl Plan<'_> {
-    /// Removes a directory's clean-shutdown marker, and lists the logs to load. Also returns the
-    /// progress that they share.
+    /// Prepares a log directory for loading, and returns a job for each of its logs. It replays the journal, removes the clean-shutdown
+    /// marker and schedules the removal of deleted logs. Also returns the recovery progress that the jobs share. `index` is the position of
+    /// `dir` among the log directories.
     pub(super) fn list_logs(
         &self,
         index: usize,
@@ -131,7 +135,8 @@ fn is_dir(fs: &dyn FileSystem, dir: &Path, entry: &DirEntry) -> bool {
             && check_link(fs, dir, entry).is_err())
 }
 
-/// Reads the stored configuration of the topics, and sets the configuration that each job loads its log with.
+/// Reads the stored configuration of the topics, and sets the configuration that each job loads its log with. Reports the configurations
+/// that cannot be read. A program is also warned of its unmanaged logs, which retention and compaction skip.
 pub(super) fn read_topics(
     options: &ManagerOptions,
     dirs: &[LogDir],
@@ -141,8 +146,10 @@ pub(super) fn read_topics(
     let (fs, config) = (&*options.fs, &*options.config);
     let online = dirs.iter().filter(|dir| dir.is_online());
     let paths: Vec<_> = online.map(|dir| dir.path().to_path_buf()).collect();
+    // If the directories belong to a Kafka broker, its metadata log holds the configuration of its topics.
     let broker = BrokerView::read(fs, &paths, &config.broker);
     if let Some(e) = broker.failure() {
+        // One of a broker's files could not be examined. It is assumed to exist, so the logs may be treated as a broker's.
         let dir = e.path().and_then(Path::parent).unwrap_or(Path::new(""));
         let text = format!("{e}; assuming that it exists, which may suspend retention");
         report.add_with_status(FindingKind::Config, (dir, None), Some(e.kind()), text);
@@ -152,6 +159,7 @@ pub(super) fn read_topics(
     for job in current() {
         topics.read(fs, &job.partition, &job.path);
         if dirs[job.dir].lists_replica(&job.partition) {
+            // The directory's list makes the log a replica only if its own `klog.properties` is missing or unreadable.
             topics.take_listed_replica(&job.partition);
         }
     }
@@ -160,6 +168,7 @@ pub(super) fn read_topics(
     let distinct = problems.filter(|(_, text)| seen.insert(text.clone()));
     report_capped(distinct, report);
     for topic in config.topics() {
+        // The overrides that the program has passed for this run replace the stored ones.
         topics.accept_passed(topic, config)?;
     }
     for job in &mut *jobs {
@@ -171,19 +180,20 @@ pub(super) fn read_topics(
         && config.purpose() == Purpose::Program
         && !config.broker.rules.manages_only_declared_topics
     {
-        // A broker has many partitions, and they are unmanaged for one reason.
-        let mut has_listed_brokers = false;
+        // A broker has many partitions, which are all unmanaged for the same reason. So one warning stands for all of them.
+        let mut has_warned_of_broker = false;
         let mut unmanaged = Vec::new();
         for job in jobs.iter().filter(|job| job.role == Role::Current) {
             let config = &job.options.config;
             let Some(text) = unmanaged_warning(config) else {
                 continue;
             };
-            let is_brokers = config.deletion.is_brokers && config.forbids_deletion().is_none();
-            if !is_brokers {
+            let belongs_to_broker =
+                config.deletion.is_brokers && config.forbids_deletion().is_none();
+            if !belongs_to_broker {
                 unmanaged.push((job, text));
-            } else if !has_listed_brokers {
-                has_listed_brokers = true;
+            } else if !has_warned_of_broker {
+                has_warned_of_broker = true;
                 let text = format!("{text}; the same holds for the broker's other partitions");
                 unmanaged.push((job, text));
             }
@@ -193,12 +203,12 @@ pub(super) fn read_topics(
     Ok(topics)
 }
 
-/// Reports the first [`REPLAYED_MAX`] findings, and one more that counts the rest.
+/// Reports the first `WARNINGS_MAX` of the `found` texts about logs, and one more that counts the rest.
 fn report_capped<'j>(mut found: impl Iterator<Item = (&'j Job, String)>, report: &mut Report) {
     let mut add = |(job, text): (&Job, String)| {
         report.add(FindingKind::Config, log_in(&job.path, &job.partition), text);
     };
-    found.by_ref().take(REPLAYED_MAX).for_each(&mut add);
+    found.by_ref().take(WARNINGS_MAX).for_each(&mut add);
     if let Some((job, text)) = found.next() {
         let more = found.count();
         let text = format!("{text} ({more} more logs are not listed; see `klog config`)");

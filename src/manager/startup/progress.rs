@@ -13,7 +13,7 @@ use crate::manager::dirs::Checkpoints;
 use crate::manager::opening::LogCounters;
 use crate::types::{Offset, TopicPartition};
 
-/// The progress is stored after this many bytes were recovered for each entry of the checkpoint, if not earlier.
+/// Rewriting the checkpoint costs more the more entries it has. It is worthwhile once recovery has read this many bytes per entry.
 const BYTES_PER_ENTRY: u64 = 4096;
 
 /// The recovery points of a directory while its logs are loaded.
@@ -64,6 +64,8 @@ impl RecoveryProgress for LogProgress {
         if has_spilled() {
             return Ok(());
         }
+        // The new recovery point may wait in memory, because losing it only repeats work. The file is written if the point was lowered, if
+        // enough entries have changed (`is_due`), or if enough bytes were recovered.
         let mut points = self.dir.recovery_points.lock();
         let previous = points.set(&self.partition, Some(offset));
         let is_lowered = previous > Some(offset);

@@ -1,6 +1,8 @@
-//! A second offsets log, which `klog recover` creates if it is given only some of the log directories.
+//! Removes a second offsets log, that is, a second `__consumer_offsets-0`. `klog recover` creates one if it is given only some of the log
+//! directories.
 //!
-//! Two logs of one partition are both unusable. This one only repeats group files, which take precedence anyway, so it can be deleted.
+//! Neither of two logs of one partition can be served. But the second offsets log only holds copies of *group files*, in which consumers in
+//! other processes commit their offsets. Those files take precedence over their copies, so the log can be deleted without a loss.
 
 use std::sync::Weak;
 

@@ -1,4 +1,4 @@
-//! What the broker that owns the log directories knows about their topics.
+//! Finds out whether the log directories belong to a Kafka broker, and reads the configuration of its topics from its KRaft metadata log.
 
 use std::cell::OnceCell;
 use std::collections::HashMap;
@@ -45,7 +45,9 @@ pub enum BrokerTopic {
 #[derive(Debug)]
 pub(crate) struct BrokerView {
     metadata: Metadata,
+    /// The directory of the metadata log, if one was found.
     metadata_dir: Option<PathBuf>,
+    /// Whether a log directory holds `remote-log-index-cache`, which is a sign of tiered storage.
     has_remote_cache: bool,
     /// The first failure to find out whether a broker's file exists.
     failure: Option<Error>,
@@ -57,9 +59,12 @@ enum Metadata {
     NoBroker,
     /// A directory has a `meta.properties`, but no metadata log was found.
     Absent,
+    /// The metadata log was found, but cannot be read or is incomplete.
     Unusable(Error),
     Intact {
+        /// The id and the overrides of each topic, by name.
         topics: HashMap<String, (Uuid, Result<TopicOverrides>)>,
+        /// The topic defaults that were set for the cluster or for this broker at run time.
         defaults: DynamicDefaults,
         partition_counts: HashMap<Uuid, i32>,
         is_shared: bool,
@@ -67,9 +72,10 @@ enum Metadata {
 }
 
 impl BrokerView {
-    /// Looks for the metadata log in `metadata.log.dir`, in `dirs`, and in the first of `log.dirs`.
+    /// Looks for signs of a broker in `dirs`, and reads its metadata log. That log may be in `metadata.log.dir`, in `dirs`, or in the first
+    /// of `log.dirs`. A failure is recorded in the result.
     pub(crate) fn read(fs: &dyn FileSystem, dirs: &[PathBuf], config: &BrokerConfig) -> Self {
-        // A path that cannot be examined may exist.
+        // A path that cannot be examined is assumed to exist, and the first such error is kept.
         let failure = OnceCell::new();
         let is_there = |path: &PathBuf| {
             exists(fs, path).unwrap_or_else(|e| {
@@ -79,17 +85,21 @@ impl BrokerView {
         };
         let any_holds = |name: &str| dirs.iter().any(|dir| is_there(&dir.join(name)));
         let is_formatted = any_holds(meta_properties::FILE);
-        let mut first = None;
+        let mut first_log_dir = None;
         if is_formatted {
-            first = config.log_dirs.iter().flatten().next();
+            first_log_dir = config.log_dirs.iter().flatten().next();
         }
-        let homes = config.metadata_log_dir.iter().chain(dirs).chain(first);
-        let found = homes
+        let candidates = config
+            .metadata_log_dir
+            .iter()
+            .chain(dirs)
+            .chain(first_log_dir);
+        let found = candidates
             .map(|dir| dir.join(format!("{CLUSTER_METADATA_TOPIC}-0")))
             .find(is_there);
         let metadata = match &found {
             Some(path) => metadata_log::read(fs, path, None)
-                // A live broker may have been appending, or deleting a snapshot.
+                // One retry, because a live broker may have been appending, or deleting a snapshot.
                 .or_else(|_| metadata_log::read(fs, path, None))
                 .and_then(|metadata| parse(&metadata, node_id(fs, dirs)))
                 .unwrap_or_else(|e| Metadata::Unusable(e.context(path.display()))),
@@ -118,7 +128,7 @@ impl BrokerView {
         (!replicas.is_empty()).then(|| replicas.into_iter().filter(|node| *node != own).collect())
     }
 
-    /// The partitions that the metadata log in `dir` assigns to the node of `dirs`. Empty if that cannot be read.
+    /// The partitions that the metadata log in `dir` assigns to the broker whose log directories are `dirs`. Empty if it cannot be read.
     pub(crate) fn assigned(
         fs: &dyn FileSystem,
         dirs: &[PathBuf],
@@ -155,6 +165,7 @@ impl BrokerView {
         self.failure.as_ref()
     }
 
+    /// What the metadata says about `__consumer_offsets`, if it has that topic.
     pub(super) fn offsets(&self) -> Option<BrokerOffsets> {
         match self.topic(OFFSETS_TOPIC) {
             BrokerTopic::Known {
@@ -245,6 +256,7 @@ impl BrokerView {
     }
 }
 
+/// The first `node.id` in a `meta.properties` of `dirs`.
 fn node_id(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Option<i32> {
     dirs.iter().find_map(|dir| {
         let content = read_file(fs, &dir.join(meta_properties::FILE)).ok()??;

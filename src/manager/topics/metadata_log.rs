@@ -1,6 +1,6 @@
 //! Reads a broker's `__cluster_metadata-0`: the newest snapshot, then the log after it. Nothing is written.
 //!
-//! Metadata that lacks a record could show a retention that was since extended, so any defect is an error.
+//! Any defect is an error. If a record were skipped, a topic could appear with an old, shorter retention, and klog would delete too much.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ const BATCH_BYTES_MAX: usize = 8 << 20;
 /// The type of the control record that ends a snapshot.
 const SNAPSHOT_FOOTER: i16 = 4;
 
-/// Reads the metadata in the partition directory `dir`, with the replicas of the partition `watched`.
+/// Reads the metadata in the partition directory `dir`. If a `watched` partition is given, the result also lists its replicas.
 pub(super) fn read(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -30,7 +30,7 @@ pub(super) fn read(
     read_into(fs, dir, metadata)
 }
 
-/// As [`read`], into empty metadata that says what to track.
+/// As `read`, but fills in `metadata`. The caller passes that empty, except for the fields that select a partition or a node to track.
 pub(super) fn read_into(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -67,6 +67,7 @@ pub(super) fn read_into(
             "no snapshot or segment holds offset {next}"
         )));
     };
+    // Records below `from` are already in the snapshot. `end` is the offset at which the next batch must start.
     let (from, mut end) = (next, segments[first].offset);
     for segment in &segments[first..] {
         let name = segment.name();
@@ -103,6 +104,7 @@ fn incomplete(what: impl Into<String>) -> Error {
     Error::new(ErrorKind::CorruptState, what)
 }
 
+/// The metadata that the records so far have built up.
 #[derive(Default)]
 struct Replay {
     metadata: ClusterMetadata,
@@ -123,7 +125,7 @@ impl Replay {
         }
     }
 
-    /// Applies the records at or after `from`. Returns the type of the last record of a control batch.
+    /// Applies the records at or after `from`. For a control batch, returns the control type of its last record, and otherwise `None`.
     fn batch(&mut self, batch: &Batch<'_>, from: Offset) -> Result<Option<i16>> {
         let mut control_type = None;
         if batch.header().last_offset < from {

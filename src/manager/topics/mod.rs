@@ -3,8 +3,11 @@
 //! Terms:
 //!
 //! - *Passed* overrides are those that the program has given to this run, as opposed to those stored in `klog.properties`.
-//! - The *manager keys* are the program's topic defaults other than its limits. A topic stores them, so that a command, which lacks the
-//!   program's configuration, does not delete records that they keep.
+//! - The *manager keys* are the program's topic defaults other than its limits. Each topic stores them. A command lacks the program's
+//!   configuration, and without them could delete records that the program keeps.
+//! - A topic's *settings* are all that it stores: its overrides, the manager keys, and what a store has declared about it.
+//! - The *effective* configuration of a log is the result of combining all of these with the defaults.
+//! - The *provenance* of a log says whose it is: created by klog, found on disk, or a Kafka broker's.
 
 mod broker;
 mod metadata_log;
@@ -39,8 +42,9 @@ pub(crate) use broker::BrokerView;
 pub(crate) use stored::StoredTopics;
 pub use stored::stored_log_id;
 
-/// How many warnings of one kind are replayed to a new event stream. More would push failures out of its queue.
-pub(super) const REPLAYED_MAX: usize = 100;
+/// How many warnings of one kind are kept for event listeners that subscribe later. Each new listener receives them all, so more would push
+/// failures out of its queue.
+pub(super) const WARNINGS_MAX: usize = 100;
 
 pub(super) struct Topics {
     config: ArcSwap<Resolved>,
@@ -98,7 +102,7 @@ impl Topics {
         self.stored.lock().broker_offsets()
     }
 
-    /// Whether a broker's metadata describes the partition.
+    /// Whether the partition belongs to a broker, whose intact metadata describes it.
     pub(super) fn is_brokers(&self, partition: &TopicPartition) -> bool {
         let topics = self.stored.lock();
         matches!(topics.facts(partition).provenance, Provenance::Broker(..))
@@ -135,8 +139,8 @@ impl Topics {
         create(topics.config(partition, &config), content)
     }
 
-    /// The settings of a new topic. Each configuration that this run has passed replaces the one before it, as it would for an existing
-    /// topic. So the first run keeps the same records as the later ones.
+    /// The settings of a new topic. The overrides passed at open, those passed since, and those `at_creation` replace each other in that
+    /// order, as they would in an existing topic. So the run that creates a topic retains the same records as later runs.
     fn initial_settings(&self, topic: &str, at_creation: Option<&TopicOverrides>) -> TopicSettings {
         let config = self.config();
         let at_open = self.config_at_open.overrides_for(topic);
@@ -152,7 +156,7 @@ impl Topics {
         settings
     }
 
-    /// The keys of this manager that `topic` must store. Only a program that owns plain logs has any.
+    /// The manager keys that `topic` must store. `None` unless this manager is a program that owns the directories, without a store on top.
     fn manager_keys(&self, topic: &str) -> Option<TopicOverrides> {
         let config = self.config();
         let stores_them = self.context.access() == Access::Own
@@ -187,8 +191,8 @@ impl Topics {
         self.stored.lock().remove(partition);
     }
 
-    /// Forgets a deleted partition, and with its last partition a topic's warnings and overrides. Those passed at open stay. Returns
-    /// whether it was the last. The caller has locked the current logs for an update.
+    /// Forgets a deleted partition, and returns whether it was the last of its topic. If so, also forgets the topic's warnings, and resets
+    /// its overrides to those passed at open. The caller has locked the current logs for an update.
     pub(super) fn delete_partition(&self, partition: &TopicPartition) -> bool {
         if !self.stored.lock().remove(partition) {
             return false;
@@ -270,6 +274,7 @@ impl Topics {
             // A failure here fails the move, at the copy's next flush.
             let _ = future.store_properties(content.clone());
         }
+        // Under this rule, a new log is flushed now and its file is stored as part of that flush, which saves two syncs.
         if self.config().broker.rules.defers_new_properties {
             return log.store_properties_with_first_flush(content);
         }
@@ -284,7 +289,8 @@ impl Topics {
         }
     }
 
-    /// Warns of the stored overrides that stay although the program's replacement omits them.
+    /// Warns of stored settings that stay in force although the passed overrides omit them. There are two kinds: a limit that the topic has
+    /// lifted, and a group in `klog.retention.groups`.
     fn warn_about_kept_keys(&self, log: &Log) {
         let config = self.config();
         let passed = config.overrides_for(&log.partition().topic);
@@ -315,6 +321,7 @@ impl Topics {
         self.warn_of_topic(&partition.topic, Some(partition), text);
     }
 
+    /// Publishes a warning, unless `topic` has already had this text. The topic is empty for a warning about the broker configuration.
     fn warn_of_topic(&self, topic: &str, partition: Option<&TopicPartition>, text: &str) {
         let mut warned = self.warned.lock();
         if !warned.texts.insert((topic.to_owned(), text.to_owned())) {
@@ -327,7 +334,8 @@ impl Topics {
             text: text.to_owned(),
             ..Event::new(EventKind::Config, monitor.now())
         };
-        if warned.total <= REPLAYED_MAX {
+        if warned.total <= WARNINGS_MAX {
+            // A standing event is also sent to the listeners that subscribe later.
             monitor.events().publish_standing(event);
         } else {
             monitor.events().publish(EventKind::Config, || event);
@@ -335,7 +343,7 @@ impl Topics {
     }
 }
 
-/// The warning for a log that is unmanaged.
+/// Returns a warning if retention and compaction skip a log with this configuration.
 pub(super) fn unmanaged_warning(config: &LogConfig) -> Option<String> {
     match config.forbids_deletion() {
         Some(why) => Some(format!("unmanaged: {why}")),

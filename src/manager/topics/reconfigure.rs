@@ -17,6 +17,7 @@ use crate::manager::registry::Logs;
 use crate::types::TopicPartition;
 
 impl Topics {
+    /// Changes keys of the broker configuration, and gives every log its new effective configuration.
     pub(crate) fn set_config(&self, changes: &ConfigSet) -> Result<()> {
         self.reconfigure(None, |topics, logs| {
             let before = self.config();
@@ -41,11 +42,12 @@ impl Topics {
         })
     }
 
-    /// Stores this manager's keys in a topic that the program has opened.
+    /// Records that the program has opened `topic`, and stores the manager keys in it if they have changed.
     pub(crate) fn store_manager_keys(&self, topic: &str) {
         let Some(keys) = self.manager_keys(topic) else {
             return;
         };
+        // Usually nothing has changed, which this finds out without the locks of a reconfiguration.
         let changed = {
             let mut topics = self.stored.lock();
             if let Some(known) = topics.get_mut(topic) {
@@ -76,9 +78,10 @@ impl Topics {
         }
     }
 
+    /// Replaces all overrides of a topic. A program also stores them.
     pub(crate) fn set_topic_config(&self, topic: &str, overrides: &TopicOverrides) -> Result<()> {
         self.warn_of_passed(topic, overrides);
-        // Programs pass the same overrides for every partition that they open.
+        // Programs pass the same overrides for every partition that they open, so a repetition returns early.
         {
             let _no_change_is_half_done = self.block_changes();
             if self.config().overrides_for(topic) == Some(overrides) {
@@ -102,6 +105,8 @@ impl Topics {
         })
     }
 
+    /// Sets the overrides in `set`, removes the keys in `delete`, and stores the result. `declared` replaces what a store has declared
+    /// about the topic; `None` keeps that.
     pub(crate) fn alter_topic_config(
         &self,
         topic: &str,
@@ -113,13 +118,13 @@ impl Topics {
         self.reconfigure_topic(topic, |topics, logs| {
             self.context.check_owned()?;
             let config = self.config();
-            let is_brokers = partitions_of(logs, topic).any(|log| match topics.facts(log.partition()).provenance {
+            let belongs_to_broker = partitions_of(logs, topic).any(|log| match topics.facts(log.partition()).provenance {
                 Provenance::Created | Provenance::Found => false,
                 // A program may have taken the directory over.
                 Provenance::MetadataAbsent => config.purpose() != Purpose::Program,
                 Provenance::Broker(..) | Provenance::MetadataDisagrees => true,
             });
-            if is_brokers {
+            if belongs_to_broker {
                 return Err(Error::new(
                     ErrorKind::InvalidConfig,
                     format!("topic {topic} belongs to a broker; change its configuration with kafka-configs"),
@@ -133,7 +138,8 @@ impl Topics {
             let settings = settings.altered(set, delete)?;
             let after = config.with_topic(topic, &settings.overrides)?;
             self.set_settings(topics, logs, topic, settings)?;
-            // A topic that was passed no configuration stays so, because passing one makes a log that was found on disk inherit limits.
+            // The passed overrides are updated only if the topic has some. Adding them would have a side effect: a log that was found on
+            // disk would start to inherit the default limits.
             if config.purpose() == Purpose::Program && config.overrides_for(topic).is_some() {
                 self.config.store(Arc::new(after));
             }
@@ -142,12 +148,14 @@ impl Topics {
         })
     }
 
+    /// Returns the consumer groups that a store has recorded in the topic's settings.
     pub(crate) fn store_groups(&self, topic: &str) -> Vec<String> {
         let mut topics = self.stored.lock();
         let known = topics.get_mut(topic);
         known.map_or_else(Vec::new, |known| known.settings().store_groups)
     }
 
+    /// Durably replaces the consumer groups that a store has recorded in the topic's settings.
     pub(crate) fn set_store_groups(&self, topic: &str, groups: &[String]) -> Result<()> {
         self.reconfigure_topic(topic, |topics, logs| {
             self.context.check_owned()?;
@@ -164,7 +172,8 @@ impl Topics {
 
     /// Reads the stored configuration again for the topics of those read-only `logs` whose owner has changed it.
     pub(crate) fn reread_changed(&self, logs: &[Arc<Log>]) -> Result<()> {
-        // Each partition reports a change of its topic, and its first refresh reports one too. One reading serves them all.
+        // A changed topic is reported by each of its partitions, and the first refresh of a log always reports a change. So a report is
+        // ignored if the partition's file matches what is already in memory.
         let is_current = |log: &Log| {
             let topics = self.stored.lock();
             topics.is_current(self.context.fs(), log.partition(), &log.dir())
@@ -182,6 +191,7 @@ impl Topics {
             topics.remove_topic(topic);
             for log in partitions_of(&logs, topic) {
                 topics.read(self.context.fs(), log.partition(), &log.dir());
+                // After an I/O error, the next refresh must read the file again.
                 if topics.is_unread(log.partition()) {
                     log.mark_properties_changed();
                 }
@@ -192,14 +202,16 @@ impl Topics {
         first_failure
     }
 
-    /// Ensures that a partition other than the `deleted` ones stores each topic's latest settings. A deletion frees space, so
-    /// it proceeds without space or descriptors, and the next flush tries again.
+    /// Call this before the `deleted` partitions are deleted. Makes each topic's latest settings durable in one of its other partitions, so
+    /// that they are not lost. A lack of space or file descriptors is no failure, because the deletion frees those. The next flush then
+    /// tries again.
     pub(crate) fn sync_surviving_settings(&self, deleted: &[TopicPartition]) -> Result<()> {
         let deleted: BTreeSet<_> = deleted.iter().collect();
         let names: BTreeSet<_> = deleted.iter().map(|partition| &partition.topic).collect();
         let logs = self.registry.read();
         for topic in names {
-            // From the last one, so that deleting partitions in order syncs once.
+            // The search starts at the last partition. If partitions are deleted in ascending order, the same one is then chosen each time,
+            // and is synced only once.
             let others = partitions_of(&logs, topic).rev();
             for log in others.filter(|log| !deleted.contains(log.partition()) && log.is_online()) {
                 match log.sync_properties() {
@@ -222,7 +234,7 @@ impl Topics {
             .retrying_if_full(Some(topic), || self.reconfigure(Some(topic), &change))
     }
 
-    /// Runs a change of one `topic`, or of all, while no log is created, moved, deleted or closed.
+    /// Runs `change` while no log is created, moved, deleted or closed. It changes the configuration of one `topic`, or of all for `None`.
     fn reconfigure(
         &self,
         topic: Option<&str>,
@@ -241,7 +253,7 @@ impl Topics {
                 .collect(),
             None => self.registry.logs(),
         };
-        // Aborts the passes over logs that are no longer compacted.
+        // A running cleaner pass must end if its log is no longer compacted. Taking a hold aborts the pass and waits for it.
         for log in changed {
             let partition = log.partition();
             if !log.config().cleanup_policy.compact && self.cleaning.progress(partition).is_some() {
@@ -251,7 +263,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Stores a topic's settings in all its partitions. After a failure the old settings are stored again, or the error says that they are not.
+    /// Durably stores a topic's settings in all its partitions. After a failure it restores the old settings. If that fails too, the error
+    /// says so.
     fn set_settings(
         &self,
         topics: &mut StoredTopics,
@@ -268,7 +281,8 @@ impl Topics {
         let before = known.settings();
         let keeps_change =
             |log: &Arc<Log>| log.is_online() && self.dirs.check_not_superseded(log).is_ok();
-        // A log that an unfinished move has superseded would lose the change at the next startup, so some other partition must keep it.
+        // A log is *superseded* if the next startup will replace it with the copy that an unfinished move has left. It would lose the
+        // change, so the call fails unless some other partition keeps it.
         if settings != before && !partitions_of(logs, topic).any(keeps_change) {
             partitions_of(logs, topic).try_for_each(|log| self.dirs.check_not_superseded(log))?;
         }
@@ -281,10 +295,12 @@ impl Topics {
             let stat = self.context.fs().stat(&log.dir().join(FILE));
             stat.ok().map(|stat| stat.identity)
         };
+        // A write can fail after it has replaced the file, which a new file identity reveals. The change may then be on disk.
         let mut has_replaced_a_file = false;
         let stored = reachable().try_for_each(|log| {
             let old = file_identity(log);
-            // A killed process may have stored the same settings without a sync.
+            // The directory is synced even if nothing is written, because a killed process may have stored the same settings without a
+            // sync.
             let stored = self.store_settings(topics, log);
             let stored = stored.and_then(|()| log.sync_inherited_dir());
             has_replaced_a_file |= stored.is_ok() || file_identity(log) != old;
@@ -294,7 +310,8 @@ impl Topics {
             return stored;
         };
         known.set_settings(before)?;
-        // After a failure the log's next flush tries again. One partition with the newest revision is enough.
+        // The old settings now have the newest revision, so storing them in one partition undoes the change. A partition in which that
+        // fails tries again at its next flush.
         let restored = reachable().filter(|log| self.store_settings(topics, log).is_ok());
         if restored.count() > 0 || !has_replaced_a_file {
             return stored;

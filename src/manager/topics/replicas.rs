@@ -1,7 +1,9 @@
 //! Remembers which logs are *replicas*: their program moves their high watermark.
 //!
-//! The mark is stored, and every manager honours it until a call clears it. Otherwise one open without the flag would commit a
-//! replica's last records. A checkpoint below the log end does not reveal one, because any log has that after a crash.
+//! A replica has a *mark*, which is stored in its `klog.properties` and in its log directory's list of replicas. Every manager honours the
+//! mark until a call clears it. Otherwise a program that once opened the log as an ordinary one would move the high watermark to the log
+//! end, and so commit records that are not replicated. The checkpoints cannot replace the mark: after a crash, any log may have a high
+//! watermark below its log end.
 
 use super::Topics;
 use crate::config::Purpose;
@@ -12,7 +14,11 @@ use crate::manager::{Access, HighWatermarks};
 use crate::types::TopicPartition;
 
 impl Topics {
-    /// Whether an open with or without the log's own flag makes it a replica.
+    /// Whether opening the log makes it a replica. That is so in two cases:
+    ///
+    /// - `is_manual` is set: the caller has asked to move this log's high watermark (`CreateOptions::is_watermark_manual`).
+    /// - The caller moves the high watermarks of all logs of this manager. The offsets topic is exempt, because klog itself raises its high
+    ///   watermark after each commit.
     pub(in crate::manager) fn opens_as_replica(
         &self,
         partition: &TopicPartition,
@@ -29,16 +35,18 @@ impl Topics {
         is_marked && !self.config().broker.rules.ignores_replica_marks
     }
 
-    /// Keeps a replica that was just loaded at its checkpointed high watermark.
+    /// If a log that was just loaded is a replica, sets its high watermark to the checkpointed one, from where only the program moves it.
     pub(in crate::manager) fn hold_replica(&self, log: &Log) {
         if self.is_replica(log.partition()) {
             log.make_watermark_manual();
         }
     }
 
-    /// Applies and stores what an open says about the high watermark. No open makes it follow the log end again.
+    /// Decides who moves the high watermark of a log that the caller opens. With `is_manual` the caller does from now on. If that makes the
+    /// log a replica, a program that owns the log also stores the mark. Opening never clears the mark: only `Self::release_replica` does.
     pub(in crate::manager) fn choose_watermark(&self, log: &Log, is_manual: bool) -> Result<()> {
         if is_manual {
+            // This is `make_watermark_manual`, except that it fails if the log may not be changed.
             log.leave_high_watermark_to_caller()?;
         }
         if self.context.access() != Access::Own || self.config().purpose() != Purpose::Program {
@@ -50,13 +58,15 @@ impl Topics {
             // A full disk must not fail an open. The log's next flush tries again, and returns the error.
             let _ = self.store_settings(&mut topics, log);
         } else {
-            // Readers may see all records as committed from now on, so the high watermark must not fall back to its checkpoint.
+            // The log has kept its checkpointed high watermark in case it is opened as a replica. That value is dropped now: readers may
+            // see all records as committed from here on, so the high watermark must never fall back to it.
             log.published().forget_loaded_watermark();
         }
         Ok(())
     }
 
-    /// Durably clears a replica's mark, and then makes its high watermark follow the log end.
+    /// Turns a replica into an ordinary log. Durably clears its mark in `klog.properties`, makes its high watermark follow the log end, and
+    /// then removes it from the directory's list of replicas.
     pub(in crate::manager) fn release_replica(&self, log: &Log) -> Result<()> {
         let _no_swap = self.registry.block_swaps();
         self.context.check_writable()?;
@@ -79,7 +89,7 @@ impl Topics {
         }
         log.make_watermark_follow();
         drop(topics);
-        // A log without a file has its mark only in the directory's list.
+        // The list must be updated in any case, because it holds the only mark of a log without a `klog.properties`.
         match self.dirs.of(log) {
             Some(dir) => dir.list_replica(log.partition(), false),
             None => Ok(()),

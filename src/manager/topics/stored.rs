@@ -1,7 +1,10 @@
 //! The stored configuration of every topic, assembled from the `klog.properties` of its partitions.
 //!
-//! Each partition holds a full copy, so the configuration moves, is copied and is deleted with the logs. A crash can
-//! interrupt a change between two partitions: the highest revision wins, and the other files are then rewritten.
+//! Each partition holds a full copy, so the configuration moves, is copied and is deleted with the logs. The settings have a random id, and
+//! a *revision* that rises with each change. A crash can interrupt a change between two partitions: the highest revision wins, and the
+//! other files are then rewritten.
+//!
+//! A new log's file has a provisional name until its first flush (`is_new`), and may be incomplete after power loss.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -40,13 +43,16 @@ pub(crate) struct StoredTopics {
     by_name: HashMap<String, Topic>,
 }
 
+/// One topic: its settings, and the state of each partition's file.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Topic {
+    /// The newest settings of any partition, with their id and revision. `None` if no partition stores any.
     stored: Option<StoredTopic>,
     /// Whether partitions hold different settings, and nothing says which are newer.
     has_conflict: bool,
     /// Whether this program has opened one of its logs.
     pub(super) is_opened: bool,
+    /// The partitions, by number.
     members: BTreeMap<i32, Member>,
     /// The last configuration resolved, which partitions share.
     shared: Option<Arc<LogConfig>>,
@@ -73,9 +79,10 @@ impl Member {
     }
 }
 
+/// What is known about a partition's `klog.properties` on disk.
 #[derive(Clone, Debug)]
 enum FileState {
-    /// The file has this id and revision of the topic's settings, or has none, or does not exist.
+    /// The file holds the topic's settings with this id and revision. `None` if it holds no settings, or does not exist.
     Holds(Option<(Uuid, u64)>),
     /// It must be written, whatever it holds.
     Stale,
@@ -92,6 +99,7 @@ fn placeholder() -> StoredTopic {
     }
 }
 
+/// The id and the revision of the settings.
 fn version(stored: Option<&StoredTopic>) -> Option<(Uuid, u64)> {
     stored.map(|stored| (stored.id, stored.revision))
 }
@@ -101,6 +109,7 @@ impl Topic {
     fn merge(&mut self, found: StoredTopic) {
         match &self.stored {
             _ if self.has_conflict => {}
+            // Revision 0 is the placeholder, which conflicts with nothing. Revisions can be compared only under the same id.
             Some(known)
                 if known.revision.min(found.revision) > 0
                     && known.settings != found.settings
@@ -185,7 +194,8 @@ impl StoredTopics {
         self.by_name.get_mut(topic)
     }
 
-    /// Adds the partition that is stored in `dir`.
+    /// Reads the `klog.properties` in `dir`, and adds its partition. If the file cannot be used, the partition gets the placeholder
+    /// settings, and `Self::problem` reports why.
     pub(crate) fn read(&mut self, fs: &dyn FileSystem, partition: &TopicPartition, dir: &Path) {
         let lost = |log_id| LogProperties {
             log_id,
@@ -208,7 +218,8 @@ impl StoredTopics {
                 Err(e) if file.is_new && e.kind() == ErrorKind::CorruptState => {
                     (lost(Uuid::random().ok()), FileState::Stale)
                 }
-                // Committed offsets name the id, so the file that replaces this one must keep it.
+                // The log id and the replica mark are rescued from a corrupt file if possible. Committed offsets name the id, so the file
+                // that replaces this one must keep it.
                 Err(e) if e.kind() == ErrorKind::CorruptState => {
                     let (mut properties, state) =
                         unreadable(e, log_properties::salvage_log_id(&file.content));
@@ -233,7 +244,8 @@ impl StoredTopics {
         }
     }
 
-    /// Whether the files in `dir` still say what was read of this partition, and hold its topic's present settings.
+    /// Whether reading the partition in `dir` again would change nothing: its files match what is in memory, including the topic's
+    /// settings.
     pub(super) fn is_current(
         &self,
         fs: &dyn FileSystem,
@@ -247,12 +259,12 @@ impl StoredTopics {
         else {
             return false;
         };
-        let was_read = if file.is_new {
+        let is_same_state = if file.is_new {
             matches!(member.file, FileState::Stale)
         } else {
             matches!(member.file, FileState::Holds(held) if held == version(topic.stored.as_ref()))
         };
-        was_read
+        is_same_state
             && log_properties::parse(&file.content)
                 .is_ok_and(|found| found.topic == topic.stored && found.log_id == member.log_id)
             && member.topic_id == self.broker.topic_id(fs, dir)
@@ -299,7 +311,8 @@ impl StoredTopics {
             .is_some_and(|(_, member)| member.is_replica)
     }
 
-    /// Marks a partition that its directory lists as a replica, unless it has its own file, which decides.
+    /// Marks a partition as a replica because its directory's list of replicas names it. Does nothing if the partition has a readable
+    /// `klog.properties` with a log id, because that file then decides.
     pub(crate) fn take_listed_replica(&mut self, partition: &TopicPartition) {
         let lacks_file = self.member(partition).is_some_and(|(_, member)| {
             member.log_id.is_none() || matches!(member.file, FileState::Unreadable(_))
@@ -338,6 +351,7 @@ impl StoredTopics {
             last_offset,
             time: now,
         };
+        // Neither value may move backwards, and the time must be later than that of the earlier removal.
         if let Some(earlier) = member.removed_tombstones {
             removed.last_offset = last_offset.max(earlier.last_offset);
             removed.time = now.max(earlier.first_later_time());
@@ -363,8 +377,8 @@ impl StoredTopics {
         self.by_name.remove(name);
     }
 
-    /// Fails if a lack of descriptors prevented reading the partition's file. The caller can try again, whereas a log that is
-    /// loaded without its configuration stays frozen.
+    /// Fails if a lack of file descriptors prevented reading the partition's file. The caller can then try again. If the log were loaded
+    /// without its configuration instead, retention and compaction would skip it.
     pub(super) fn check_descriptors(&self, partition: &TopicPartition) -> Result<()> {
         match self.member(partition).map(|(_, member)| &member.file) {
             Some(FileState::Unreadable(e)) if e.kind() == ErrorKind::NoFiles => Err((**e).clone()),
@@ -391,8 +405,8 @@ impl StoredTopics {
         Ok(())
     }
 
-    /// The settings that a topic needs in order to hold `keys` as its manager's. `None` if it has them, if this program has not
-    /// opened it, or if it has no intact settings.
+    /// Returns the topic's settings with `keys` as the manager keys, if that change must be stored. Returns `None` if the topic already has
+    /// these keys, if this program has not opened it, if klog has neither created nor configured it, or if its settings cannot be read.
     pub(super) fn with_manager_keys(
         &self,
         name: &str,
@@ -406,10 +420,10 @@ impl StoredTopics {
         if stored.map_or(keys.is_empty(), |stored| *stored == keys) {
             return None;
         }
-        let is_klogs =
+        let belongs_to_klog =
             stored.is_some() || topic.members.values().any(|member| member.log_id.is_some());
         let is_intact = |member: &Member| !matches!(member.file, FileState::Unreadable(_));
-        if !is_klogs || topic.is_lost() || !topic.members.values().all(is_intact) {
+        if !belongs_to_klog || topic.is_lost() || !topic.members.values().all(is_intact) {
             return None;
         }
         Some(TopicSettings {
@@ -458,7 +472,8 @@ impl StoredTopics {
         }
     }
 
-    /// The content for a partition's file if that is out of date. The caller must store it.
+    /// Returns the new content for a partition's file, if the file is out of date and may be rewritten. The file counts as up to date from
+    /// now on, so the caller must store the content.
     pub(super) fn take_update(&mut self, partition: &TopicPartition) -> Option<Vec<u8>> {
         let facts = self.facts(partition);
         if facts.is_unreadable || matches!(facts.provenance, Provenance::Broker(..)) {
@@ -467,7 +482,7 @@ impl StoredTopics {
         let topic = self.get_mut(&partition.topic)?;
         let (current, is_lost) = (version(topic.stored.as_ref()), topic.is_lost());
         let member = topic.members.get_mut(&partition.partition)?;
-        // A placeholder does not spread: the file that caused it may be readable again next time.
+        // A placeholder is not copied into the files of other partitions, because the file that caused it may be readable again next time.
         if matches!(member.file, FileState::Holds(held) if held == current || is_lost) {
             return None;
         }
