@@ -12,6 +12,11 @@ use crate::select;
 /// The offsets of a file, by group and partition.
 pub(super) type Listed = BTreeMap<(String, TopicPartition), Option<Offset>>;
 
+struct Field<'r> {
+    text: &'r str,
+    is_quoted: bool,
+}
+
 /// Reads rows of `TOPIC,PARTITION,OFFSET`, which need `only`, or of `GROUP,TOPIC,PARTITION,OFFSET`.
 pub(super) fn read(
     path: &Path,
@@ -27,6 +32,7 @@ pub(super) fn read(
     let text = str::from_utf8(&content).map_err(|e| {
         invalid(e.valid_up_to(), "is not UTF-8; convert the file with `iconv -f WINDOWS-1252 -t UTF-8`, or with -f UTF-16")
     })?;
+    let text = text.trim_start_matches('\u{feff}');
     let mut reader = ReaderBuilder::new()
         .has_headers(false)
         .flexible(true)
@@ -41,41 +47,34 @@ pub(super) fn read(
             return Ok(listed);
         }
         let end = to_usize(reader.position().byte());
-        let row =
-            text[start..end].trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
-        let Some(line) = row.split_terminator(['\r', '\n']).next() else {
+        let row = text[start..end].trim_start_matches(['\r', '\n']);
+        if row.trim_matches(is_blank).is_empty() {
             continue;
-        };
-        let refuse = |why: &str| invalid(end - row.len(), &format!("is {line:?}; {why}"));
+        }
+        let line = row.split(['\r', '\n']).next().unwrap_or_default();
+        let position = content.len() - text.len() + end - row.len();
+        let refuse = |why: &str| invalid(position, &format!("is {line:?}; {why}"));
         let malformed = || {
             refuse("expected GROUP,TOPIC,PARTITION,OFFSET, or TOPIC,PARTITION,OFFSET with --group")
         };
-        let fields: Vec<_> = record.iter().collect();
-        // The crate accepts quotes anywhere, and would read `"1"2` as 12.
-        let is_in_row = |field: &&str| row.contains(&unpadded(field).replace('"', "\"\""));
-        if row.matches('"').count() % 2 == 1 || !fields.iter().all(is_in_row) {
-            return Err(malformed());
-        }
+        let fields = strict_fields(row, &record).ok_or_else(|| {
+            refuse("a double quote may only enclose a whole field, without blanks around it")
+        })?;
         let (before, [topic, number, offset]) = fields.split_last_chunk().ok_or_else(malformed)?;
-        let partition = TopicPartition::new(
-            unpadded(topic),
-            unpadded(number).parse().map_err(|_| malformed())?,
-        );
-        let offset = Offset(unpadded(offset).parse().map_err(|_| malformed())?);
+        let partition =
+            TopicPartition::new(topic.text, number.text.parse().map_err(|_| malformed())?);
+        let offset = Offset(offset.text.parse().map_err(|_| malformed())?);
         let group = match (before, only) {
             ([], Some(group)) => group,
             ([group], _) => {
-                // Only blanks within the quotes are part of the name.
-                let is_exact = row.starts_with(&quoted(group));
-                let group = if is_exact { group } else { unpadded(group) };
                 // A program that quotes every field also quotes its row numbers.
-                let is_deliberate = row.starts_with('"') && !row.contains(&quoted(unpadded(topic)));
-                if looks_garbled(group) && !is_deliberate && !is_known(group) {
+                let is_deliberate = group.is_quoted && !topic.is_quoted;
+                if looks_garbled(group.text) && !is_deliberate && !is_known(group.text) {
                     return Err(refuse(
                         "its first field is no known group; remove row numbers and comments, or put only that field in double quotes to create the group",
                     ));
                 }
-                group
+                group.text
             }
             _ => return Err(malformed()),
         };
@@ -89,11 +88,25 @@ fn quoted(field: &str) -> String {
     format!("\"{}\"", field.replace('"', "\"\""))
 }
 
-/// A field without the blanks around it. The crate leaves the quotes of a field that starts with a blank.
-fn unpadded(field: &str) -> &str {
-    field
-        .trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}')
-        .trim_matches('"')
+fn is_blank(character: char) -> bool {
+    character.is_whitespace() || character == '\u{feff}'
+}
+
+/// Returns `None` unless `row` spells each field either in quotes or without any. The crate accepts quotes anywhere, and reads `"1"2`
+/// as 12.
+fn strict_fields<'r>(mut row: &str, record: &'r StringRecord) -> Option<Vec<Field<'r>>> {
+    let mut fields = Vec::new();
+    for field in record {
+        let is_quoted = row.starts_with('"');
+        let (text, rest) = match is_quoted {
+            true => (field, row.strip_prefix(&quoted(field))?),
+            false if field.contains('"') => return None,
+            false => (field.trim_matches(is_blank), row.strip_prefix(field)?),
+        };
+        fields.push(Field { text, is_quoted });
+        row = rest.strip_prefix(',').unwrap_or(rest);
+    }
+    Some(fields)
 }
 
 /// Whether a name may be a row number, a comment or the result of a wrong conversion.
