@@ -360,7 +360,7 @@ fn an_owner_has_few_fields_and_its_parts_expose_none() {
 /// Rust keeps other modules from these fields, but not the other files of `published`.
 #[test]
 fn one_file_changes_the_offsets_and_the_segment_list() {
-    for field in ["recovery_point", "segments", "start", "truncations"] {
+    for field in ["recovery_point", "segments", "log_start", "truncations"] {
         let changes = |source: &Source| {
             let code: String = source.product_code().map(|(_, line)| line).collect();
             ["store", "fetch_", "rcu", "swap", "compare_"]

@@ -18,7 +18,6 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-#[cfg(feature = "cli")]
 pub use self::segment::is_written_by_klog;
 use super::view::{Base, Facts, LiveDir, holders, partitions};
 use super::{Selection, ensure_is_dir, inventory};
