@@ -77,7 +77,9 @@ struct Copied {
 
 impl Copied {
     fn make(from: &Path, to: &Path) -> Self {
-        let run = klog(["copy".as_ref(), from.as_os_str(), to.as_os_str()]);
+        // The broker's transactions never pause. `ensure_prefix` checks what the copy has of them.
+        let flag = "--allow-transactions".as_ref();
+        let run = klog(["copy".as_ref(), from.as_os_str(), to.as_os_str(), flag]);
         assert_eq!(run.code, 0, "{}{}", run.stdout, run.stderr);
         let verified = klog(["verify", to.to_str().unwrap()]);
         assert_eq!(verified.code, 0, "{}", verified.stdout);
