@@ -64,12 +64,13 @@ namespace detail {
 
 /** Also fills the maps of the base classes, so that a conversion to one is complete. */
 inline void add_status_line(DetailedStatus &status, const std::vector<std::string> &line) {
-    const auto n = [&line](std::size_t i) -> std::int64_t { return std::strtoll(line[i].c_str(), nullptr, 10); };
+    // A field that is missing must not be read beyond the line.
+    const auto n = [&line](std::size_t i) -> std::int64_t { return i < line.size() ? std::strtoll(line[i].c_str(), nullptr, 10) : 0; };
     if (line[0] == "store") {
         status.bytes = n(1);
         status.max_bytes = n(2);
         status.owner_pid = n(3);
-        if (n(4) >= 0) status.full_ratio = static_cast<double>(n(4)) / 1000;
+        if (line.size() > 4 && n(4) >= 0) status.full_ratio = static_cast<double>(n(4)) / 1000;
     } else if (line[0] == "topic") {
         const TopicStatus topic{line[2], n(3), n(4), n(5), n(6), n(7), line[8], {}};
         status.StoreStatus::topics[line[1]] = topic;
