@@ -74,7 +74,7 @@ pub use overlay::OverlayFs;
 pub(crate) use page_cache::{CachedPages, PAGE_BYTES, PageCache};
 pub(crate) use patched::{Patch, Patches};
 pub use pin::{PinMemory, PinnedBytes};
-pub(crate) use pool::{BorrowingWrites, PoolOptions, UnlinkWatch, make_room_for_files};
+pub(crate) use pool::{PoolOptions, UnlinkWatch, make_room_for_files};
 pub use pool::{PooledFs, default_max_open};
 pub use read_only::ReadOnlyFs;
 pub use real::RealFs;
@@ -106,6 +106,16 @@ pub enum OpenMode {
     Create,
     /// For reading and writing; created, or emptied if it exists.
     Truncate,
+    /// As `Truncate`, for a few writes inside a read. They never sync another file to get its descriptor.
+    Repair,
+}
+
+impl OpenMode {
+    /// Whether opening empties the file.
+    #[must_use]
+    pub fn truncates(self) -> bool {
+        matches!(self, Self::Truncate | Self::Repair)
+    }
 }
 
 /// What an entry of a directory is, symbolic links followed.
@@ -232,9 +242,9 @@ pub trait File: Send + Sync + Debug {
     fn ready(&self) -> Result<()> {
         Ok(())
     }
-    /// False if the next write must find a descriptor for the file, which may sync another one to close it.
-    fn is_open(&self) -> bool {
-        true
+    /// As [`Self::keep_open`], but returns `None` if the file has no descriptor. Finding one may sync another file to close it.
+    fn keep_if_open(&self) -> Option<KeptOpen> {
+        Some(None)
     }
     /// As [`Self::ready`], and keeps the file open until the result is dropped.
     fn keep_open(&self) -> Result<KeptOpen> {

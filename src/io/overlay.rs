@@ -179,12 +179,12 @@ impl FileSystem for OverlayFs {
         let mut names = self.names.lock();
         match self.adopt(&mut names, "open", path) {
             Ok(file) => {
-                if mode == OpenMode::Truncate {
+                if mode.truncates() {
                     file.set_len(0)?;
                 }
                 Ok(file)
             }
-            Err(e) if e.is_not_found() && matches!(mode, OpenMode::Create | OpenMode::Truncate) => {
+            Err(e) if e.is_not_found() && (mode == OpenMode::Create || mode.truncates()) => {
                 let file = Arc::new(OverlayFile {
                     path: path.into(),
                     base: None,

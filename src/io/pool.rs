@@ -29,7 +29,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::{Mutex, MutexGuard};
 use crate::types::TimestampMs;
 
-pub(crate) use evict::BorrowingWrites;
 use evict::Closable;
 use file::PooledFile;
 pub(crate) use unlinked::UnlinkWatch;
@@ -119,6 +118,8 @@ struct Slot {
     is_touched: AtomicBool,
     /// Whether it was written to since it was last synced.
     is_dirty: AtomicBool,
+    /// The files that a write to it may close.
+    closable_by_writes: Closable,
     /// Whether its descriptor was opened beyond a limit, so that a write must first make room.
     is_borrowed: AtomicBool,
     /// Which file it was when it was closed last: another process may have put another one in its place.
@@ -248,6 +249,10 @@ impl Slot {
 
     /// Closes the descriptor unless it is dirty or in use, under the pool's lock. Returns whether it did.
     fn try_close(&self) -> bool {
+        // The swap below hides the descriptor for a moment, and a thread that keeps it open must not have to look for another.
+        if (self.handle.load().as_ref()).is_some_and(|handle| Arc::strong_count(handle) > 1) {
+            return false;
+        }
         let Some(handle) = self.handle.swap(None) else {
             return false;
         };
@@ -321,7 +326,7 @@ impl Pool {
     /// Makes room for a borrowed descriptor before it is written through. The caller holds its handle.
     #[cold]
     fn repay(&self, slot: &Slot) {
-        if Closable::for_write() == Closable::Any {
+        if slot.closable_by_writes == Closable::Any {
             self.make_room_in_process(Closable::Any);
             evict::make_room(
                 &mut self.state.lock(),
@@ -513,7 +518,11 @@ impl FileSystem for PooledFs {
             // It is there then, and is not to be made or emptied again.
             mode: match mode {
                 OpenMode::Read => OpenMode::Read,
-                OpenMode::ReadWrite | OpenMode::Create | OpenMode::Truncate => OpenMode::ReadWrite,
+                _ => OpenMode::ReadWrite,
+            },
+            closable_by_writes: match mode {
+                OpenMode::Repair => Closable::Clean,
+                _ => Closable::Any,
             },
             handle: ArcSwapOption::empty(),
             is_touched: AtomicBool::new(false),
@@ -527,8 +536,8 @@ impl FileSystem for PooledFs {
             failed_sync: Mutex::new(self.pool.state.lock().unreported.get(path).cloned()),
         });
         let closable = match mode {
-            OpenMode::Read | OpenMode::ReadWrite => Closable::Clean,
-            OpenMode::Create | OpenMode::Truncate => Closable::for_write(),
+            OpenMode::Read | OpenMode::ReadWrite | OpenMode::Repair => Closable::Clean,
+            OpenMode::Create | OpenMode::Truncate => Closable::Any,
         };
         self.pool.reserve(&slot, closable);
         // Without the lock: others open theirs meanwhile.

@@ -95,7 +95,7 @@ impl FileSystem for ReadOnlyFs {
         match mode {
             // Who writes into a file that was opened so is refused by the system.
             OpenMode::Read => patched(self.base.open(path, mode)?, &self.base, &self.patches),
-            OpenMode::ReadWrite | OpenMode::Create | OpenMode::Truncate => {
+            OpenMode::ReadWrite | OpenMode::Create | OpenMode::Truncate | OpenMode::Repair => {
                 refused("open for writing", path)
             }
         }

@@ -314,7 +314,9 @@ impl FileSystem for RealFs {
             OpenMode::Read => descriptor::open(None, path, libc::O_RDONLY),
             OpenMode::ReadWrite => owner::open_writable(path, 0),
             OpenMode::Create => owner::open_writable(path, libc::O_CREAT),
-            OpenMode::Truncate => owner::open_writable(path, libc::O_CREAT | libc::O_TRUNC),
+            OpenMode::Truncate | OpenMode::Repair => {
+                owner::open_writable(path, libc::O_CREAT | libc::O_TRUNC)
+            }
         })
         .map_err(|e| Error::from_io("open", path, &e))?;
         Ok(Arc::new(RealFile {

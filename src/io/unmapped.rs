@@ -44,7 +44,7 @@ impl File for UnmappedFile {
             fn drop_cache(&self) -> Result<()>;
             fn is_pinned_beyond(&self, len: u64) -> Result<bool>;
             fn keep_open(&self) -> Result<crate::io::KeptOpen>;
-            fn is_open(&self) -> bool;
+            fn keep_if_open(&self) -> Option<crate::io::KeptOpen>;
             fn ready(&self) -> Result<()>;
             fn rest(&self);
             fn is_unlinked(&self) -> bool;

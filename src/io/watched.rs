@@ -164,7 +164,7 @@ impl File for WatchedFile {
             fn start_sync(&self) -> Result<()>;
             fn is_pinned_beyond(&self, len: u64) -> Result<bool>;
             fn keep_open(&self) -> Result<crate::io::KeptOpen>;
-            fn is_open(&self) -> bool;
+            fn keep_if_open(&self) -> Option<crate::io::KeptOpen>;
             fn ready(&self) -> Result<()>;
             fn rest(&self);
             fn is_unlinked(&self) -> bool;
@@ -232,7 +232,7 @@ impl FileSystem for WatchedFs {
 
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         self.watch.before(FileOperation::Open, path)?;
-        if mode == OpenMode::Truncate {
+        if mode.truncates() {
             self.watch.before_truncation(path, 0)?;
         }
         let base = self.base.open(path, mode)?;

@@ -11,7 +11,7 @@ use super::open::Coverage;
 use super::{BatchScan, Segment};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{SegmentFile, SegmentFileKind};
-use crate::io::{BorrowingWrites, OpenMode};
+use crate::io::OpenMode;
 
 /// When the indexes are opened, this many bytes of batches after the last time entry are checked for a later timestamp.
 const CHECKED_AFTER_TIME_ENTRY_BYTES: u32 = 64 * 1024;
@@ -131,16 +131,19 @@ impl Segment {
 
     /// Rewrites the index files if it can. A failed write does not fail the search, which can use the entries in memory.
     fn try_rewrite_index_files(&self, offsets: &[u8], times: &[u8]) {
-        // This runs inside a read, and a read must not sync. Without the guard, a write may sync another file to get its descriptor.
-        let _borrowing = BorrowingWrites::begin();
-        let _ = self.rewrite_index_files(offsets, times);
+        let _ = self.rewrite_index_files(offsets, times, OpenMode::Repair);
     }
 
     /// Replaces the content of both index files, without a sync. Empties both first, because overwriting a part of an unreadable block
     /// would fail. The time index is empty or ends in zeros until the last step is complete, so the next check rejects the files after a
     /// crash or a full disk.
-    pub(super) fn rewrite_index_files(&self, offsets: &[u8], times: &[u8]) -> Result<()> {
-        let empty = |kind| self.fs.open(&self.path(kind), OpenMode::Truncate);
+    pub(super) fn rewrite_index_files(
+        &self,
+        offsets: &[u8],
+        times: &[u8],
+        mode: OpenMode,
+    ) -> Result<()> {
+        let empty = |kind| self.fs.open(&self.path(kind), mode);
         let time_file = empty(SegmentFileKind::TimeIndex)?;
         let offset_file = empty(SegmentFileKind::OffsetIndex)?;
         for (file, content) in [(offset_file, offsets), (time_file, times)] {

@@ -313,7 +313,7 @@ impl Segment {
     /// Rebuilds the offset and time index files from the `.log` file, which is not changed (tests/spec/log.md 8.4).
     pub fn rebuild_indexes(&self) -> Result<()> {
         let (offsets, times) = self.derive_indexes()?.encode();
-        self.rewrite_index_files(&offsets, &times)?;
+        self.rewrite_index_files(&offsets, &times, OpenMode::Truncate)?;
         // Forget what was read from the old files. The next use reads the new ones.
         *self.max_timestamp.lock() = None;
         self.indexes

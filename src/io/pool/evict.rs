@@ -8,7 +8,6 @@
 //! clean, so a later opening closes it, and a write to it first makes room. The excess is thus at most [`READERS_SHARE`], and the
 //! files being used at that moment.
 
-use std::cell::Cell;
 use std::fmt;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -41,32 +40,6 @@ pub(super) enum Closable {
     Clean,
     /// Dirty ones too, after a sync.
     Any,
-}
-
-thread_local! {
-    static FOR_WRITES: Cell<Closable> = const { Cell::new(Closable::Any) };
-}
-
-impl Closable {
-    /// What a write of this thread may close.
-    pub(super) fn for_write() -> Self {
-        FOR_WRITES.get()
-    }
-}
-
-/// While this exists, the thread's writes borrow descriptors as reads do. It is for a few writes by a caller that must not sync.
-pub(crate) struct BorrowingWrites(Closable);
-
-impl BorrowingWrites {
-    pub(crate) fn begin() -> Self {
-        Self(FOR_WRITES.replace(Closable::Clean))
-    }
-}
-
-impl Drop for BorrowingWrites {
-    fn drop(&mut self) {
-        FOR_WRITES.set(self.0);
-    }
 }
 
 /// Closes files until one more may be open. Releases the pool's lock while it syncs. Returns how many it closed.

@@ -83,7 +83,7 @@ impl PooledFile {
     fn writable_handle(&self) -> Result<Arc<Handle>> {
         let handle = self
             .pool
-            .handle_of(&self.slot, &*self.fs, Closable::for_write())?;
+            .handle_of(&self.slot, &*self.fs, self.slot.closable_by_writes)?;
         self.repay();
         Ok(handle)
     }
@@ -117,8 +117,10 @@ impl File for PooledFile {
         Ok(Some(self.writable_handle()?))
     }
 
-    fn is_open(&self) -> bool {
-        self.slot.handle.load().is_some() && !self.slot.is_borrowed.load(Ordering::SeqCst)
+    fn keep_if_open(&self) -> Option<crate::io::KeptOpen> {
+        let handle = self.slot.handle.load_full()?;
+        let is_borrowed = self.slot.is_borrowed.load(Ordering::SeqCst);
+        (!is_borrowed).then_some(Some(handle))
     }
 
     fn ready(&self) -> Result<()> {

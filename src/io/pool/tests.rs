@@ -107,12 +107,11 @@ fn only_writes_sync_for_a_descriptor_and_few_are_borrowed() {
                     *b"abc"
                 ),
                 3 => {
-                    let _borrowing = BorrowingWrites::begin();
-                    let repaired = fs.open(&path(99), OpenMode::Create).unwrap();
+                    let repaired = fs.open(&path(99), OpenMode::Repair).unwrap();
                     repaired.write_at(b"abc", 0).unwrap();
                 }
                 _ => {
-                    let is_at_once = file.is_open();
+                    let is_at_once = file.keep_if_open().is_some();
                     file.write_at(b"abc", 0).unwrap();
                     assert!(!is_at_once || disk.counts().syncs == syncs, "seed {seed}");
                     assert!(is_at_once || fs.open_files() <= LIMIT, "seed {seed}");

@@ -454,9 +454,7 @@ impl FileSystem for SimFs {
         let mut shared = self.shared.lock();
         let existing = shared.disk.lookup(path);
         let changes = match (existing, mode) {
-            (Some(_), OpenMode::Truncate) | (None, OpenMode::Create | OpenMode::Truncate) => {
-                OpKind::Create
-            }
+            (_, OpenMode::Truncate | OpenMode::Repair) | (None, OpenMode::Create) => OpKind::Create,
             _ => OpKind::Open,
         };
         shared.check(changes, path)?;
@@ -468,7 +466,7 @@ impl FileSystem for SimFs {
                 return Err(os_error("open", path, libc::EISDIR));
             }
             Some(ino) => {
-                if mode == OpenMode::Truncate {
+                if mode.truncates() {
                     shared.disk.set_len(ino, 0);
                 }
                 ino

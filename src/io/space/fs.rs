@@ -63,7 +63,7 @@ impl SpaceFs {
                 Err(_) => Self::create(space, ledger, path, false, open)?,
             },
         };
-        if mode == OpenMode::Truncate {
+        if mode.truncates() {
             ledger.shrink(&entry, 0);
         }
         Ok((file, entry))
@@ -248,7 +248,7 @@ impl File for SpaceFile {
             fn pin(&self, range: Range<u64>, memory: PinMemory) -> Result<PinnedBytes>;
             fn is_pinned_beyond(&self, len: u64) -> Result<bool>;
             fn keep_open(&self) -> Result<crate::io::KeptOpen>;
-            fn is_open(&self) -> bool;
+            fn keep_if_open(&self) -> Option<crate::io::KeptOpen>;
             fn ready(&self) -> Result<()>;
             fn rest(&self);
             fn raw_fd(&self) -> Option<RawFd>;

@@ -284,7 +284,7 @@ impl FileSystem for SpillFs {
                 Err(e) => return Err(e),
             },
         };
-        if mode == OpenMode::Truncate {
+        if mode.truncates() {
             file.set_len(0)?;
         }
         Ok(file)

@@ -25,7 +25,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{self, Batch, BatchHeader};
 use crate::format::codec::Decompressor;
 use crate::format::legacy;
-use crate::io::Rank;
+use crate::io::{KeptOpen, Rank};
 use crate::log::append_options::{
     AppendOptions, AppendResult, Blocking, LeaderEpochRule, WriteDurability,
 };
@@ -120,12 +120,10 @@ impl WriterGuard<'_> {
         rank: Rank,
         blocking: Blocking,
     ) -> Result<Attempt> {
-        // The pool may close the segment's file between the check below and the write, which must then reopen it. While `_borrowing`
-        // exists, the pool closes no file that would need a sync, so that does not block.
-        let _borrowing = (blocking == Blocking::Refused).then(crate::io::BorrowingWrites::begin);
-        if blocking == Blocking::Refused && !self.is_ready_for_plain_write()? {
-            return Err(would_block(self.local));
-        }
+        let _kept_open = match blocking {
+            Blocking::Allowed => None,
+            Blocking::Refused => self.prepare_plain_write()?,
+        };
         self.check_writable()?;
         let end = self.state.end;
         check_expected_end(self.local, end, options)?;
@@ -196,9 +194,11 @@ impl WriterGuard<'_> {
                 }
             }
         }
-        // A roll or a change to the leader epoch file is more I/O than a non-blocking append may do.
+        // A roll, or a change to the leader epoch file or the transaction index, is more I/O than a non-blocking append may do.
+        let aborts = |changes: &Changes| !changes.aborted(self.producers()).is_empty();
         if blocking == Blocking::Refused
-            && (self.is_roll_due(&stamped, config)?
+            && (changes.as_ref().is_some_and(aborts)
+                || self.is_roll_due(&stamped, config)?
                 || !self.state.epoch_file_covers(stamped.headers))
         {
             return Err(would_block(self.local));
@@ -210,14 +210,18 @@ impl WriterGuard<'_> {
         attempt
     }
 
-    /// Whether an unsynced append can write without other I/O first. Its batches may still need a roll or a new leader epoch.
-    fn is_ready_for_plain_write(&self) -> Result<bool> {
+    /// Keeps the active segment's file open for a non-blocking append, because reopening it may sync another file. Fails with WOULD_BLOCK
+    /// if the append needs other I/O first. Its batches may still need a roll or a new leader epoch.
+    fn prepare_plain_write(&self) -> Result<KeptOpen> {
         let state = &*self.state;
-        Ok(!self.local.has_unwritten_files()?
+        let is_ready = !self.local.has_unwritten_files()?
             && !state.limits.space().needs_refill()
             && !state.sync.needs_flush_before_any_append()
-            && state.has_writer_entry
-            && self.active().file().is_open())
+            && state.has_writer_entry;
+        match self.active().file().keep_if_open() {
+            Some(kept_open) if is_ready => Ok(kept_open),
+            _ => Err(would_block(self.local)),
+        }
     }
 
     /// Rolls if necessary, announces the offsets to the `witness`, and writes the checked batches.
