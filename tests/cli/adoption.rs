@@ -227,6 +227,6 @@ fn the_kind_of_a_stores_topic_decides_what_the_broker_needs() {
     let week = broker().set("retention.ms", 604_800_000);
     week.open().close().unwrap();
     let run = adopt(&source, &week);
-    let warning = "t is a table, but Kafka's topic t deletes records after 7";
-    assert!(run.code == 0 && run.stderr.contains(warning), "{run:?}");
+    let refusal = "t is a table, but Kafka's topic t deletes records after 7";
+    assert!(run.code == 1 && run.stderr.contains(refusal), "{run:?}");
 }

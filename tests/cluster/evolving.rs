@@ -113,7 +113,13 @@ fn a_recreated_topic_continues_only_if_the_store_has_deleted_it() {
     site.expect(&format!("push d {cluster}"), 1, "the log was re-created");
     let status = format!("push d {cluster} --status --max-state-age 0s");
     site.expect(&status, 0, "emptied-0 has changed");
-    site.expect(&push("d"), 0, "consumers still find them in emptied-0");
+    // Only the table fails the push, and only once.
+    let earlier = [
+        "consumers still find them in emptied-0. The later records are copied",
+        "warning: emptied-jobs-0: the store has deleted",
+    ];
+    site.expect_all(&push("d"), 1, &earlier);
+    site.run(&push("d"));
     // The backup has other logs than the state too, but has deleted none.
     site.expect(&push("backup"), 1, "lists no deletion of them");
     site.run(&format!("pull e {cluster} --take-over"));
@@ -121,7 +127,7 @@ fn a_recreated_topic_continues_only_if_the_store_has_deleted_it() {
 
     empty("e");
     fill("e", "c");
-    site.run(&push("e"));
+    site.run(&format!("{} --continue-after deleted", push("e")));
     site.run(&format!("pull f {cluster} --groups"));
     assert_eq!(content("f"), "--v c");
 }
@@ -148,9 +154,9 @@ fn a_recreated_partition_may_appear_after_the_first_one_was_pushed() {
     let (second, aside) = (site.path("d/staggered-1"), site.path("aside"));
     std::fs::rename(&second, &aside).unwrap();
     site.forget_logs("d");
-    site.run(&push);
+    site.expect(&push, 1, "staggered-0: the store has deleted");
     std::fs::rename(&aside, &second).unwrap();
-    site.expect(&push, 0, "staggered-1: the store has deleted");
+    site.expect(&push, 1, "staggered-1: the store has deleted");
     site.run(&format!("pull e {cluster} --groups"));
     let restored = open(&site, "e");
     let found = keys.map(|key| get(&restored.named("staggered"), key));

@@ -169,6 +169,8 @@ fn a_target_that_would_lose_records_is_named_with_a_remedy_that_works() {
         store.topic(name, kind).unwrap().send("k", "v").unwrap();
         site.kafka(&format!("create {name} 1 {config}"));
         let push = format!("push d {name} {cluster}");
+        site.expect(&push, 1, "--continue-after refused accepts that");
+        site.assert_committed(&format!("{name}-0"), "");
         let said = site.said(&push);
         assert!(
             said.contains(&format!("topic {name} {warning}")),
@@ -178,6 +180,7 @@ fn a_target_that_would_lose_records_is_named_with_a_remedy_that_works() {
             site.kafka(&format!("alter TOPIC {name} {}", pair.replace('=', " ")));
         }
         wait_until(|| !site.said(&push).contains("To keep them all"));
+        site.assert_committed(&format!("{name}-0"), "v");
     }
 }
 

@@ -363,14 +363,12 @@ fn the_documented_acls_of_a_push_and_a_pull_suffice_for_a_store() {
     site.kafka("allow limited group mail read");
     site.expect_all(
         &push,
-        0,
+        1,
         &["timers are not pushed", "on topic strict.log-timers-strict"],
     );
-    site.expect(
-        &format!("pull e {LOGIN} --groups"),
-        0,
-        "the store had timers",
-    );
+    let pull = format!("pull e {LOGIN} --groups");
+    site.expect(&pull, 1, "the store had timers");
+    site.expect(&format!("{pull} --skip-gaps"), 0, "the store had timers");
     site.kafka("allow limited topic strict.log-timers-* write describe_configs create read");
     site.run(&push);
     site.run(&format!("pull f {LOGIN} --take-over"));

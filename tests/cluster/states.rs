@@ -419,3 +419,21 @@ fn a_restore_is_refused_if_the_cluster_has_deleted_waiting_jobs() {
         ["kept"]
     );
 }
+
+#[test]
+fn a_first_restore_refuses_a_history_whose_oldest_records_the_cluster_has_deleted() {
+    let (site, cluster) = (Site::new(), cluster("shortened"));
+    let store = open(&site, "d");
+    let history = store.topic("shortened", klog::TopicKind::History).unwrap();
+    for value in ["lost", "kept"] {
+        history.send("k", value).unwrap();
+    }
+    site.run(&format!("push d {cluster} --create --groups"));
+    site.kafka("trim shortened 0 1");
+    let (pull, gap) = (
+        format!("pull e {cluster} --groups"),
+        "shortened-0: the cluster has deleted offsets 0..0",
+    );
+    site.expect(&pull, 1, gap);
+    site.expect(&format!("{pull} --skip-gaps"), 0, gap);
+}

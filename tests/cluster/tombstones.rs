@@ -77,7 +77,7 @@ fn push_fails_once_if_a_tombstone_has_expired() {
             "accepted" => drop(site.expect(&format!("{push} --continue-after deleted"), 0, &gap)),
             "followed" => {
                 let mut follower = site.spawn(&format!("{push} --follow"));
-                site.wait_for_error(&mut follower, &gap);
+                site.wait_for_error(&mut follower, &format!("OFFSET_OUT_OF_RANGE: {gap}"));
                 site.append(name, &partition, "later");
                 site.wait_for(&mut follower, "push followed -b --status", " next=6 ");
             }

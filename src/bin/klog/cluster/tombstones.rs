@@ -15,10 +15,10 @@ use klog::{
 
 use crate::output::units;
 
-/// The missed deletions of a command. It continues after them, because stopping would bring no tombstone back, but a single run then
+/// The missed deletions of a command. It continues after them, because stopping would bring no tombstone back, but it then
 /// exits with 1.
 pub(crate) struct Misses {
-    /// The option that accepts them, unless it was given or the command follows.
+    /// The option that accepts them, unless it was given.
     option: Option<&'static str>,
     has_failed: Cell<bool>,
 }

@@ -141,34 +141,32 @@ fn warn(source: &Log, target: &Log, other_replicas: Option<&[i32]>) {
         );
     }
     let config = |key: &str| Some(target.config().entry(key)?.value);
-    match kinds::compare(source, &partition.topic, config) {
-        Some(difference) if difference.loses_records => eprintln!(
-            "klog: warning: {}. To keep the records:\n  \
-             1. Start every replica with log.initial.task.delay.ms=3600000 and log.cleaner.enable=false.\n  \
-             2. Run: {}\n  \
-             3. Restart them without these settings.",
-            difference.text, difference.remedy
-        ),
-        Some(difference) => eprintln!(
+    if let Some(difference) = kinds::compare(source, &partition.topic, config) {
+        eprintln!(
             "klog: warning: {}. To set a limit, start the cluster and run: {}",
             difference.text, difference.remedy
-        ),
-        None => {}
+        );
     }
 }
 
-/// Fails if the broker's retention would delete some of the records as soon as it starts.
+/// Fails if the broker would lose some of the records: as soon as it starts, or sooner than their store does.
 fn check_retention(source: &Log, target: &Log) -> Result<()> {
     let partition = target.partition();
     let first = source.offset_for_timestamp(TimeTarget::At(TimestampMs(0)))?;
     let oldest = first.map(|record| record.timestamp);
     let config = |key: &str| Some(target.config().entry(key)?.value);
-    let Some(why) = expiry::exceeded(config, oldest, source.info().bytes) else {
+    let (why, remedy) = if let Some(why) = expiry::exceeded(config, oldest, source.info().bytes) {
+        let why = format!("the broker would delete records within a minute of its start: {why}");
+        (why, expiry::remedy(&partition.topic))
+    } else if let Some(difference) = kinds::compare(source, &partition.topic, config)
+        && difference.loses_records
+    {
+        (difference.text, difference.remedy)
+    } else {
         return Ok(());
     };
     Err(Error::invalid_argument(format!(
-        "cannot adopt {partition}, because the broker would delete records within a minute of its start: {why}. If its \
-         server.properties allows more, pass that with --properties. Otherwise start the cluster, run this, and stop it again: {}",
-        expiry::remedy(&partition.topic)
+        "cannot adopt {partition}, because {why}. If its server.properties allows more, pass that with --properties. Otherwise start \
+         the cluster, run this, and stop it again: {remedy}"
     )))
 }

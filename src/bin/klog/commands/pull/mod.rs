@@ -111,7 +111,7 @@ fn pull(args: &PullArgs) -> Exit {
         manager,
         pulled: BTreeMap::new(),
         audits: Audits::default(),
-        misses: Misses::new("--skip-gaps", args.connect.follow || args.skip_gaps),
+        misses: Misses::new("--skip-gaps", args.skip_gaps),
         claims: store::Claims::default(),
     };
     tell_done(puller.manager.report());

@@ -103,7 +103,7 @@ fn push(args: &PushArgs) -> Exit {
         held: BTreeMap::new(),
         misses: Misses::new(
             "--continue-after deleted",
-            args.connect.follow || args.continue_after.contains(&Loss::Deleted),
+            args.continue_after.contains(&Loss::Deleted),
         ),
         reported: BTreeSet::new(),
         attempts_to_correct: 0,

@@ -144,11 +144,17 @@ impl Pusher<'_> {
         {
             accepted.push(Loss::Recreated);
             if stored.last.is_some() {
-                stream.problems.warnings.push(format!(
+                let text = format!(
                     "{}: the store has deleted the earlier topic of this name. Its records leave the state, but Kafka's consumers still find them in {}",
                     stream.log.partition(),
                     stream.target
-                ));
+                );
+                // The consumers of a table cannot tell its earlier keys from the present ones.
+                if stream.log.config().kind() == Some(klog::TopicKind::Table) {
+                    stream.problems.stale_keys = Some(text);
+                } else {
+                    stream.problems.warnings.push(text);
+                }
             }
         }
         Ok(accepted)

@@ -48,6 +48,8 @@ pub(super) struct Session {
     pub(super) stuck: Stuck,
     /// The same, for those that the states leave out.
     omitted: Stuck,
+    /// Why the states leave out the timers.
+    omitted_timers: Option<Error>,
     pub(super) states: Option<States>,
     pub(super) budget: usize,
     pub(super) age: Stopwatch,
@@ -55,7 +57,8 @@ pub(super) struct Session {
 
 impl Session {
     fn errors(&self) -> impl Iterator<Item = &Error> {
-        self.omitted.values().chain(self.obstacles())
+        let omitted = self.omitted.values().chain(&self.omitted_timers);
+        omitted.chain(self.obstacles())
     }
 
     /// The errors that hold up the states.
@@ -254,15 +257,17 @@ impl Pusher<'_> {
             fail_with(stuck.values())?;
         }
         targets::create_progress_topic(self.args, &topics, &client)?;
-        let mut lacks_timers = timers.is_some();
-        if let Some(log) = timers
-            && let Some((stream, config)) =
-                store::timers::stream(self.args, (&topics, &client), &source, log, &streams)?
-        {
-            configs.insert(stream.target.topic.to_string(), config);
-            streams.push(stream);
-            lacks_timers = false;
+        let mut omitted_timers = None;
+        if let Some(log) = timers {
+            match store::timers::stream(self.args, (&topics, &client), &source, log, &streams)? {
+                Ok((stream, config)) => {
+                    configs.insert(stream.target.topic.to_string(), config);
+                    streams.push(stream);
+                }
+                Err(error) => omitted_timers = Some(error),
+            }
         }
+        let lacks_timers = omitted_timers.is_some();
         drop(topics);
         let ids = targets::ids_of(&client, self.topics_of(streams.iter()))?;
         let mut known = Known {
@@ -286,6 +291,12 @@ impl Pusher<'_> {
         self.check_retention(&mut streams, &configs);
         resume::warn(&streams, self.args.connect.follow);
         set_aside(&mut streams, &mut stuck);
+        for text in streams
+            .iter()
+            .flat_map(|stream| &stream.problems.stale_keys)
+        {
+            self.misses.report(text);
+        }
         if !has_topic(&streams) {
             fail_with(stuck.values())?;
         }
@@ -326,6 +337,7 @@ impl Pusher<'_> {
             streams,
             stuck,
             omitted,
+            omitted_timers,
             budget: TRANSACTION_BYTES_MIN,
             age: Stopwatch::start(),
         })
@@ -349,7 +361,7 @@ impl Pusher<'_> {
         Ok(source)
     }
 
-    /// Marks the resumed streams as stuck whose targets would delete their records at once, unless that is accepted.
+    /// Marks the resumed streams as stuck whose targets would lose their records, unless that is accepted.
     fn check_retention(&self, streams: &mut [Stream], configs: &BTreeMap<String, TopicConfig>) {
         for stream in streams.iter_mut().filter(|s| s.problems.stuck.is_none()) {
             match targets::check_retention(stream, &configs[&*stream.target.topic]) {

@@ -190,11 +190,17 @@ pub(super) fn ids_of<'a>(
     }
 }
 
+/// How the target differs from the kind of a store's topic.
+fn compare_kind(stream: &Stream, config: &TopicConfig) -> Option<kinds::Difference> {
+    if stream.state.timers.is_some() {
+        return None;
+    }
+    kinds::compare(&stream.log, &stream.target.topic, |key| config.get(key))
+}
+
 /// Warns if the target does not keep the records as the kind of a store's topic does.
 pub(super) fn warn_of_kind(stream: &Stream, config: &TopicConfig) {
-    let target = &*stream.target.topic;
-    let difference = kinds::compare(&stream.log, target, |key| config.get(key));
-    if let Some(difference) = difference.filter(|_| stream.state.timers.is_none()) {
+    if let Some(difference) = compare_kind(stream, config) {
         let purpose = if difference.loses_records {
             "To keep them all"
         } else {
@@ -207,12 +213,20 @@ pub(super) fn warn_of_kind(stream: &Stream, config: &TopicConfig) {
     }
 }
 
-/// Fails if the target's retention would delete unsent records of a resumed stream as soon as they arrive.
+/// Fails if the target would lose unsent records of a resumed stream: sooner than their store does, or as soon as they arrive.
 pub(super) fn check_retention(stream: &Stream, config: &TopicConfig) -> Result<()> {
     let log = &stream.log;
     let Some(Ok(first)) = in_range(log, stream.progress.next..Offset::MAX).next() else {
         return Ok(());
     };
+    if let Some(difference) = compare_kind(stream, config)
+        && difference.loses_records
+    {
+        return Err(Error::invalid_argument(format!(
+            "{}. --continue-after refused accepts that. To keep them all, run: {}",
+            difference.text, difference.remedy
+        )));
+    }
     // A store keeps expired records until their whole segment has expired, but no longer delivers them.
     let max_age = log.config().kind().and(log.config().retention_ms);
     let covers_max_age = max_age.is_some_and(|age| config.number("retention.ms") >= Some(age));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use klog::unstable::Layout;
 use klog::unstable::admin::{Restore, timer_topic};
 use klog::unstable::{Evidence, lost_segments};
-use klog::{ErrorKind, Log, Offset, TimestampMs, TopicPartition};
+use klog::{ErrorKind, Log, Offset, TimestampMs, TopicKind, TopicPartition};
 use rdkafka::message::Message;
 
 use super::plan::LogPlan;
@@ -73,14 +73,23 @@ fn refuse_gap<T>(gap: &str) -> Outcome<T> {
     fatal(ErrorKind::OffsetOutOfRange, text)
 }
 
-/// Fails if the cluster has deleted jobs of a queue that a group has yet to receive.
-fn check_waiting_jobs(client: &Client, plan: &LogPlan<'_>) -> Outcome<()> {
-    let next = plan.groups.iter().map(|group| group.next).min();
-    let Some(next) = next.filter(|_| drops_finished(&plan.state.snapshot.declaration)) else {
+/// Fails if the cluster has deleted records that a new copy needs: the jobs that a group has yet to receive, or any record of a topic
+/// that keeps them all. A ring or a topic with a maximum age loses its oldest records anyway.
+fn check_first_records(client: &Client, plan: &LogPlan<'_>) -> Outcome<()> {
+    let declaration = &plan.state.snapshot.declaration;
+    let has_max_age = (declaration.config.get("retention.ms")).is_some_and(|ms| ms != "-1");
+    let needed = if drops_finished(declaration) {
+        plan.groups.iter().map(|group| group.next).min()
+    } else if has_max_age || declaration.kind == Some(TopicKind::Ring) {
+        None
+    } else {
+        Some(plan.offsets.start)
+    };
+    let Some(needed) = needed else {
         return Ok(());
     };
     let start = Offset(client.range(&plan.target)?.0);
-    describe_gap(plan, next, start).map_or(Ok(()), |gap| refuse_gap(&gap))
+    describe_gap(plan, needed, start).map_or(Ok(()), |gap| refuse_gap(&gap))
 }
 
 /// Where an update continues an earlier restore: at its end, or at its first batch with a record that the store has lost since.
@@ -120,7 +129,7 @@ pub(super) fn key_filter(
 }
 
 impl Puller<'_> {
-    /// Fails if an earlier copy would be continued after a gap, or a new one would lack jobs.
+    /// Fails if an earlier copy would be continued after a gap, or a new one would lack records.
     pub(super) fn check_gap(
         &self,
         client: &Client,
@@ -128,11 +137,11 @@ impl Puller<'_> {
         is_resumed: bool,
     ) -> Outcome<()> {
         let Ok(log) = self.manager.log(plan.name) else {
-            return check_waiting_jobs(client, plan);
+            return check_first_records(client, plan);
         };
         let start = await_end(client, plan)?;
         match self.earlier_records(plan, &log, start, is_resumed)? {
-            Earlier::Replaced => check_waiting_jobs(client, plan),
+            Earlier::Replaced => check_first_records(client, plan),
             earlier => describe_gap(plan, continuation(plan, &log, earlier)?, start)
                 .map_or(Ok(()), |gap| refuse_gap(&gap)),
         }

@@ -21,6 +21,15 @@ pub(super) fn check_lost_jobs(plan: &LogPlan<'_>) -> Result<()> {
     })
 }
 
+/// Fails if the restored store would lack its timers.
+pub(super) fn check_timers(state: &State) -> Result<()> {
+    if !state.lacks_timers {
+        return Ok(());
+    }
+    let text = "the store had timers, but the cluster has refused them; --skip-gaps restores the store without them";
+    Err(Error::new(ErrorKind::OffsetOutOfRange, text))
+}
+
 fn describe_lost_jobs(plan: &LogPlan<'_>) -> Option<String> {
     let jobs = units::counted(plan.lost_jobs, "unfinished job", "unfinished jobs");
     (plan.lost_jobs > 0).then(|| format!("{}: the cluster lacks the records of {jobs}", plan.name))

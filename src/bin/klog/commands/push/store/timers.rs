@@ -15,14 +15,14 @@ use crate::commands::push::stream::{Stream, Timers};
 use crate::output::terminal::warn_once;
 
 /// The stream of the timers' `log` beside the `others`, and the configuration of its target. If the log has failed or the
-/// cluster refuses that topic, this warns and returns `None`.
+/// cluster refuses that topic, the inner error says so, and the other logs can continue.
 pub(in crate::commands::push) fn stream(
     args: &PushArgs,
     (topics, client): (&Topics, &Client),
     source: &str,
     log: klog::Result<Arc<Log>>,
     others: &[Stream],
-) -> Outcome<Option<(Stream, TopicConfig)>> {
+) -> Outcome<klog::Result<(Stream, TopicConfig)>> {
     let name = format!("{}-timers-{source}", args.progress_topic);
     let sizes = others
         .iter()
@@ -43,12 +43,11 @@ pub(in crate::commands::push) fn stream(
     match provide() {
         Ok(mut stream) => {
             stream.state.timers = Some(Timers::default());
-            Ok(Some((stream, raise_limit(topics, &name, message_bytes)?)))
+            Ok(Ok((stream, raise_limit(topics, &name, message_bytes)?)))
         }
-        Err(Fault::Fatal(error)) => {
-            warn_of_omission(&error);
-            Ok(None)
-        }
+        Err(Fault::Fatal(error)) => Ok(Err(
+            error.context("the store's timers are not pushed, so a restore will lack them")
+        )),
         Err(fault) => Err(fault),
     }
 }
@@ -80,11 +79,4 @@ fn raise_limit(topics: &Topics, name: &str, message_bytes: u32) -> Outcome<Topic
         );
         Ok(config)
     })
-}
-
-fn warn_of_omission(error: &klog::Error) {
-    warn_once(
-        "timers",
-        format_args!("the store's timers are not pushed, so a restore will lack them: {error}"),
-    );
 }

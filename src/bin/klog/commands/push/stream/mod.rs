@@ -53,6 +53,8 @@ pub(super) struct Problems {
     pub(super) suspect: Option<Suspect>,
     /// About the offset that it resumes at.
     pub(super) warnings: Vec<String>,
+    /// Why the target keeps keys that the store has deleted.
+    pub(super) stale_keys: Option<String>,
 }
 
 /// What a stream needs if it is part of a store's state, which must describe one instant of all logs.
