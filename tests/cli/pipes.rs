@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::ExitStatusExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{ChildStdin, Command, Stdio};
 
 use crate::examples::Shell;
@@ -49,6 +49,14 @@ fn append_stores_the_whole_lines_that_it_has_read_at_a_signal() {
             command
                 .args(["append", "logs", "t-0", "--template", "%V"])
                 .current_dir(shell.path());
+            // Under `nohup` the command would inherit that SIGHUP is ignored, and never end.
+            // SAFETY: `signal` is async-signal-safe.
+            unsafe {
+                command.pre_exec(move || {
+                    libc::signal(signal, libc::SIG_DFL);
+                    Ok(())
+                });
+            }
             let mut child = command
                 .stdin(Stdio::piped())
                 .stderr(Stdio::piped())
