@@ -334,6 +334,18 @@ fn a_failed_deferred_sync_is_final() {
     );
 }
 
+/// Every other status promises that nothing was stored.
+#[test]
+fn an_append_whose_directory_fails_before_its_sync_has_an_unknown_outcome() {
+    let disk = SimFs::new();
+    let (_manager, log) = open(&disk, "");
+    append(&log, "a");
+    disk.inject(Fault::once(OpKind::Sync, "00000.log", libc::EIO));
+    assert!(log.flush().unwrap_err().took_dir_offline());
+    let error = log.sync_appended(log.end_offset()).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::KafkaStorage);
+}
+
 #[test]
 fn a_marker_of_a_later_release_fails_the_log() {
     let disk = SimFs::new();

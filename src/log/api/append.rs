@@ -410,12 +410,12 @@ impl Log {
         Err(if is_recoverable { refusal() } else { error })
     }
 
-    /// Makes appended records durable below `upto`. A retriable error is replaced with KAFKA_STORAGE_ERROR, because the records are in the
-    /// log already, and a caller that retried would append them twice.
+    /// Makes appended records durable below `upto`. A retriable error or DIR_OFFLINE is replaced with KAFKA_STORAGE_ERROR, because the
+    /// records are in the log already, and a caller that retried would append them twice.
     #[doc(hidden)]
     pub fn sync_appended(&self, upto: Offset) -> Result<()> {
         self.flush_appended(upto).map_err(|e| {
-            if !e.kind().is_retriable() {
+            if !e.kind().is_retriable() && e.kind() != ErrorKind::DirOffline {
                 return e;
             }
             let text = format!(
