@@ -249,7 +249,7 @@ keys! {
         "How many rolled segments of a log may wait for the background thread, a tick, a flush or the close to sync them. \
          At the limit an append syncs the oldest. With 0 every roll syncs the old segment first.").at_least(0);
     ROLL_DEFER_MIN_BYTES: i32 = Key::int("klog.roll.defer.min.bytes", 262_144,
-        "The segment size from which a log starts to defer the sync at a roll. Starting costs a few small syncs.").at_least(0);
+        "The segment size from which a log without a limit starts to defer the sync at a roll. Starting costs a few small syncs.").at_least(0);
     INDEX_CACHE_BYTES: i32 = Key::int("klog.index.cache.bytes", 16_777_216,
         "Memory for pages of offset and time indexes, shared by all logs of the manager. By default 1 GiB of records has up to \
          2 MiB of offset index. A search of a page that is not cached takes one more read.").at_least(0);

@@ -42,8 +42,10 @@ impl fmt::Display for LostSegment {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Manifest {
-    /// The log start offset was at least this. It is 0 unless the first segment holds deleted records.
+    /// The log start offset was at least this.
     pub(crate) log_start: Offset,
+    /// Whether the owner may have deleted the oldest segments without unlisting them.
+    pub(crate) may_lag: bool,
     /// The size of each segment, by base offset. It is 0 for a segment that may still grow.
     pub(crate) segments: BTreeMap<Offset, u64>,
     pub(crate) lost: Vec<LostSegment>,
@@ -54,6 +56,13 @@ impl Manifest {
     pub(crate) fn forget_sizes(&mut self) {
         for bytes in self.segments.values_mut() {
             *bytes = 0;
+        }
+    }
+
+    /// If the list may lag, unlists the segments before `first`, the oldest one that exists.
+    pub(crate) fn catch_up(&mut self, first: Offset) {
+        if self.may_lag {
+            self.segments = self.segments.split_off(&first);
         }
     }
 
@@ -88,6 +97,9 @@ impl Manifest {
         let mut text = format!("{HEAD}version=2\n");
         if self.log_start > Offset::ZERO {
             let _ = writeln!(text, "start {}", self.log_start);
+        }
+        if self.may_lag {
+            text.push_str("lagging\n");
         }
         for (base, bytes) in &self.segments {
             let _ = match bytes {
@@ -124,6 +136,7 @@ impl Manifest {
         for line in lines {
             match line.split(' ').collect::<Vec<_>>()[..] {
                 ["start", start] => manifest.log_start = offset(start)?,
+                ["lagging"] => manifest.may_lag = true,
                 [base] => _ = manifest.segments.insert(offset(base)?, 0),
                 [base, bytes] => _ = manifest.segments.insert(offset(base)?, bytes.parse().ok()?),
                 [start, end, state @ ("lost" | "accepted")] => manifest.lost.push(LostSegment {
@@ -149,6 +162,7 @@ mod tests {
         let segments = [(0, 700), (10, 720), (20, 720), (30, 0)];
         let mut expected = Manifest {
             log_start: Offset(15),
+            may_lag: false,
             segments: segments
                 .map(|(base, bytes)| (Offset(base), bytes))
                 .into_iter()
@@ -162,5 +176,16 @@ mod tests {
         expected.forget_sizes();
         expected.log_start = Offset::ZERO;
         assert_eq!(Manifest::parse(VERSION_1), Some(expected));
+    }
+
+    #[test]
+    fn only_a_lagging_manifest_forgets_its_oldest_segments() {
+        for may_lag in [false, true] {
+            let mut manifest = Manifest::parse(VERSION_2).unwrap();
+            manifest.may_lag = may_lag;
+            assert_eq!(Manifest::parse(&manifest.write()).as_ref(), Some(&manifest));
+            manifest.catch_up(Offset(30));
+            assert_eq!(manifest.segments.len(), if may_lag { 1 } else { 2 });
+        }
     }
 }

@@ -1,6 +1,5 @@
 //! Explains what retention does to a log.
 
-use crate::config::LogConfig;
 use crate::error::Result;
 use crate::log::Log;
 
@@ -13,40 +12,31 @@ pub fn explain_retention(log: &Log) -> Result<String> {
             .map(|entry| entry.to_string())
             .unwrap_or_default()
     };
-    // Retention applies the log start offset, then the size, then the age.
-    let mut partial = LogConfig::clone(&config);
-    let (mut causes, mut counted) = (Vec::new(), 0);
-    for (bytes, ms, cause) in [
+    let verdict = log.expired()?;
+    let mut causes = Vec::new();
+    for (share, cause) in [
         (
-            None,
-            None,
+            verdict.below_start,
             format!("below the log start offset {}", log.start_offset()),
         ),
         (
-            config.retention_bytes,
-            None,
+            verdict.by_size,
             format!("expired under {}", rule("retention.bytes")),
         ),
+        (verdict.consumed, "consumed by all groups".to_owned()),
         (
-            config.retention_bytes,
-            config.retention_ms,
+            verdict.by_age,
             format!("expired under {}", rule("retention.ms")),
         ),
     ] {
-        (partial.retention_bytes, partial.retention_ms) = (bytes, ms);
-        let more = log
-            .expired_under(&partial)?
-            .segments
-            .saturating_sub(counted);
-        match more {
+        match share.segments {
             0 => {}
             1 => causes.push(format!("1 segment {cause}")),
-            _ => causes.push(format!("{more} segments {cause}")),
+            count => causes.push(format!("{count} segments {cause}")),
         }
-        counted += more;
     }
     causes.extend(
-        log.unconsumed_below(log.expired()?.log_start, "retention.bytes")
+        log.unconsumed_below(verdict.log_start, "retention.bytes")
             .or_else(|| log.describe_hold()),
     );
     Ok(if !causes.is_empty() {

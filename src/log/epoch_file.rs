@@ -91,6 +91,20 @@ impl EpochFile {
         &mut self.cache
     }
 
+    /// Trims the epochs to the log start offset `start` without writing the file, if that removes none of them. Returns whether it did.
+    /// The file stays equivalent, because loading trims it in the same way.
+    pub(super) fn raise_first(&mut self, start: Offset) -> bool {
+        let second = self.cache.entries().get(1);
+        if second.is_some_and(|second| second.start_offset <= start) {
+            return false;
+        }
+        let _ = self.cache.truncate_from_start(start);
+        if let Some(stored) = &mut self.stored {
+            let _ = stored.truncate_from_start(start);
+        }
+        true
+    }
+
     /// Marks a loaded file as loose, so that it is written again. This is for a log whose last owner may have been killed before the log's
     /// first flush. A file without epochs has nothing to lose, and is left as it is, as in Kafka.
     pub(super) fn mark_loose(&mut self) {

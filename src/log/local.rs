@@ -129,6 +129,17 @@ impl LocalLog {
         self.config.load()
     }
 
+    /// Whether the log has a limit by which it may delete a segment for each one that it rolls. Such a log leaves to the next checkpoint
+    /// what recovery can rebuild, and its manifest may lag.
+    pub(super) fn deletes_at_rolls(&self) -> bool {
+        let config = self.config();
+        let policy = config.cleanup_policy;
+        let has_limit = config.retention_bytes.is_some()
+            || config.retention_ms.is_some()
+            || self.home.load().health.space().limit().is_some();
+        has_limit && config.retains_on_roll() && policy.delete && !policy.compact
+    }
+
     /// Sets the configuration, and returns the previous one.
     pub(super) fn replace_config(&self, config: Arc<LogConfig>) -> Arc<LogConfig> {
         self.config.swap(config)

@@ -1,7 +1,8 @@
 //! Reads and writes a log's [`Manifest`], and detects lost segments.
 //!
 //! klog *unlists* a segment before it deletes or replaces it, so a listed segment that is missing, empty or shorter than listed has been
-//! *lost*. The manifest also records these losses, and whether they are accepted.
+//! *lost*. The oldest segments are an exception if the manifest says that it may lag. The manifest also records the losses, and whether
+//! they are accepted.
 //!
 //! A segment that is newer than the manifest is not listed. Its loss can still show: its offset index is left without a `.log`
 //! ([`Evidence::LeftoverIndexes`]).
@@ -42,37 +43,39 @@ pub(crate) fn store(fs: &dyn FileSystem, dir: &Path, manifest: &Manifest) -> Res
     }
 }
 
-/// Durably removes the segments for which `is_deleted` returns true from the manifest. Call this before deleting or shortening
-/// them. It also lowers the stored log start offset to `start_max`. It needs no free space: if the manifest cannot be written, the file is
-/// removed.
+/// Durably removes the segment at `base` from the manifest. Call this before deleting or shortening it. [`update`] describes `is_synced`.
+pub(super) fn unlist(fs: &dyn FileSystem, dir: &Path, base: Offset, is_synced: bool) -> Result<()> {
+    let change = |manifest: &mut Manifest| _ = manifest.segments.remove(&base);
+    update(fs, dir, &change, is_synced).map(drop)
+}
+
+/// Durably applies `change` to the manifest, and returns the result. It needs no free space: if the manifest cannot be written, the file is
+/// removed, and the result is empty.
 ///
-/// `is_synced` says that the last call for this log succeeded, so the file is durable. Only then is the write skipped if none of the
-/// segments is listed. A call that failed or was killed may have unlisted them only in the page cache, and power loss would list them
-/// again.
-pub(super) fn unlist(
+/// `is_synced` says that the last call for this log succeeded, so the file is durable. Only then is the write skipped if nothing changes.
+/// A call that failed or was killed may have made the change only in the page cache, and power loss would undo it.
+pub(super) fn update(
     fs: &dyn FileSystem,
     dir: &Path,
-    is_deleted: &dyn Fn(Offset) -> bool,
-    start_max: Offset,
+    change: &dyn Fn(&mut Manifest),
     is_synced: bool,
-) -> Result<()> {
-    let mut manifest = read(fs, dir)?;
-    let has_changes =
-        manifest.log_start > start_max || manifest.segments.keys().any(|base| is_deleted(*base));
-    if is_synced && !has_changes {
-        return Ok(());
+) -> Result<Manifest> {
+    let stored = read(fs, dir)?;
+    let mut manifest = stored.clone();
+    change(&mut manifest);
+    if is_synced && manifest == stored {
+        return Ok(manifest);
     }
-    if manifest != Manifest::default() {
-        manifest.segments.retain(|base, _| !is_deleted(*base));
-        manifest.log_start = manifest.log_start.min(start_max);
+    if stored != Manifest::default() || manifest != stored {
         match store(fs, dir, &manifest) {
             Err(e) if e.lacks_space() => {}
-            stored => return stored,
+            outcome => return outcome.map(|()| manifest),
         }
     }
     // The manifest is empty or invalid, or there is no space to write it.
     remove_file_if_exists(fs, &dir.join(FILE))?;
-    fs.sync_dir(dir)
+    fs.sync_dir(dir)?;
+    Ok(Manifest::default())
 }
 
 /// Compares `manifest` with the log's `files`, and returns it with the newly found losses added. Nothing is written.
@@ -130,6 +133,9 @@ pub(super) fn reconciled(
         if bytes < listed_bytes {
             shortened.insert(base);
         }
+    }
+    if let Some(&first) = present.first() {
+        manifest.catch_up(first);
     }
     manifest.reconcile(&present, &shortened);
     Ok(manifest)

@@ -114,7 +114,8 @@ pub use read::{FirstBatch, Isolation, ReadCut, ReadOptions, ReadResult, TimeTarg
 pub(crate) use read_only::FileVersion;
 pub use read_only::{Refreshed, Stored};
 pub(crate) use redo::{check_journal, complete_writes, read_if_idle, with_writes_completed};
-pub use remove::{Deleted, Expired, RetentionInput, SegmentAge, TruncationCount, expired_segments};
+pub use remove::{Deleted, RetentionVerdict, TruncationCount};
+pub(crate) use remove::{Holder, Removal};
 pub(crate) use replay::TxnReplay;
 pub use report::{Finding, FindingKind, LoadNotes, escape, shell_word};
 pub(crate) use salvage::{Salvage, is_filler, proven_end};

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use super::compaction::Persist;
 use super::dirs::LogDir;
 use super::registry::contains;
-use super::retention::PartialBatch;
+use super::retention::Trigger;
+use super::truncation::PartialBatch;
 use super::{
     Access, Adopted, CleanOptions, CleanedLog, CleanerGauges, CreateOptions, DirInfo, DirStats,
     Erased, FailedLog, GroupOffset, History, Manager, OffsetReset, OpenCounts, Pass, Retained,
@@ -278,9 +279,10 @@ impl Manager {
         self.sweep().after(());
         // A summary stores the indexes and producers of a large active segment, so that recovery can skip its synced part.
         self.logs().iter().for_each(|log| log.summarize());
+        let completed = self.complete_rolls();
         let written = self.dirs.checkpoint_all(Urgency::Now);
         self.fold_group_files();
-        written
+        completed.and(written)
     }
 
     /// Closes every log, writes checkpoints and markers, and unlocks the directories. Returns the first failure after closing
@@ -291,10 +293,7 @@ impl Manager {
             let logs = self.logs();
             self.retain_promptly(logs.clone());
             self.compaction.compact_at_close(&logs);
-            for log in &logs {
-                let first_dirty = || self.first_dirty_offset(log);
-                self.limit_warnings.check_short_run(log, first_dirty);
-            }
+            self.compaction.warn_of_short_run(&logs);
             // The delay of a deleted log starts again at each open, so a program with short runs would never remove it otherwise.
             if logs.iter().any(|log| log.counts().bytes_in > 0) {
                 self.dirs.deletions().remove_inherited(&self.context);
@@ -398,8 +397,7 @@ impl Manager {
     /// One pass of retention: the task `kafka-log-retention`. Logs that are compacted are left to the cleaner, unmanaged ones
     /// left alone. Returns the first failure after trying all logs.
     pub fn retain_all(&self, pass: Pass) -> Result<Vec<Retained>> {
-        self.sweep()
-            .after_pass(pass, self.retention.retain_all(pass))
+        self.sweep().after_pass(pass, self.retain_managed(pass))
     }
 
     /// Retention of one log, whether managed or not. Its policy decides whether records are deleted by log start offset, size
@@ -408,12 +406,15 @@ impl Manager {
         self.retain_logs(std::slice::from_ref(log), pass)?.remove(0)
     }
 
-    /// As [`Self::retain`] for each of `logs`, but writes each directory's checkpoints only once. Returns one outcome for each
-    /// log, in their order.
+    /// As [`Self::retain`] for each of `logs`, and returns one outcome for each log, in their order.
     pub fn retain_logs(&self, logs: &[Arc<Log>], pass: Pass) -> Result<Vec<Result<Retained>>> {
         self.context.check_open()?;
-        self.sweep()
-            .after_pass(pass, Ok(self.retention.retain_named(logs, pass)))
+        let mut outcomes = Vec::new();
+        for log in logs {
+            // A named log is never skipped.
+            outcomes.extend(self.retention.run(log, Trigger::Named(pass)).transpose());
+        }
+        self.sweep().after_pass(pass, Ok(outcomes))
     }
 
     /// Durably truncates a log to `target`: the next append gets that offset. Returns whether any record was removed.
@@ -431,7 +432,7 @@ impl Manager {
     }
 
     fn truncate(&self, log: &Arc<Log>, target: Offset, partial: PartialBatch) -> Result<bool> {
-        let truncate = || self.retention.truncate_to(log, target, partial);
+        let truncate = || self.truncations.truncate_to(log, target, partial);
         self.sweep().after(self.context.essential(truncate))
     }
 
@@ -449,14 +450,14 @@ impl Manager {
         target: Offset,
         start: Option<Offset>,
     ) -> Result<()> {
-        let truncate = || self.retention.truncate_fully(log, target, start);
+        let truncate = || self.truncations.truncate_fully(log, target, start);
         self.sweep().after(self.context.essential(truncate))
     }
 
     /// Durably deletes the records below `before`: see [`Log::delete_records`]. Returns the new log start offset.
     pub fn delete_records(&self, log: &Arc<Log>, before: Offset) -> Result<Offset> {
         self.context
-            .essential(|| self.retention.delete_records(log, before))
+            .essential(|| self.truncations.delete_records(log, before))
     }
 
     /// As [`Self::delete_records`] for each log and offset, but writes each directory's checkpoints only once. Returns one
@@ -464,7 +465,7 @@ impl Manager {
     #[must_use]
     pub fn delete_records_of(&self, targets: &[(Arc<Log>, Offset)]) -> Vec<Result<Offset>> {
         self.context
-            .essential(|| self.retention.delete_records_of(targets))
+            .essential(|| self.truncations.delete_records_of(targets))
     }
 
     /// Removes every record with `key` from the files of a log, whatever its cleanup policy is. Other records keep their

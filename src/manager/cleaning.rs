@@ -316,17 +316,6 @@ impl Cleaning {
         Ok(Paused(self, partition, user))
     }
 
-    /// As [`Self::hold`], but returns `None` at once if the log is being cleaned or is paused.
-    pub(super) fn try_hold<'a>(&'a self, log: &'a TopicPartition) -> Result<Option<Paused<'a>>> {
-        let mut states = self.states.lock();
-        if !states.is_free(log) {
-            return Ok(None);
-        }
-        states
-            .abort_and_pause(log)
-            .map(|_| Some(Paused(self, log, self.add_user(log))))
-    }
-
     /// Aborts all passes and waits for their end, for a close.
     pub(super) fn abort_all(&self) {
         debug_assert!(self.context.check_open().is_err(), "others would begin");

@@ -10,7 +10,7 @@ use super::context::Context;
 use super::obstacles::{self, COMPACTED_SLACK_BYTES, Cause, Obstacle};
 use crate::config::Resolved;
 use crate::io::sync::Mutex;
-use crate::log::{Event, EventKind, Log};
+use crate::log::{Event, EventKind, Log, RetentionVerdict};
 use crate::types::{Offset, TimestampMs};
 
 #[derive(Debug)]
@@ -51,10 +51,10 @@ impl LimitWarnings {
         self.report(log, Obstacle::new(Cause::Expired, &problem, &reason));
     }
 
-    /// Checks a log on which retention has just run.
-    pub(super) fn check_limits(&self, log: &Log) {
+    /// Checks a log on which retention has just acted on `verdict`.
+    pub(super) fn check_limits(&self, log: &Log, verdict: &RetentionVerdict) {
         if self.should_warn(log) {
-            for obstacle in obstacles::after_retention(log) {
+            for obstacle in obstacles::after_retention(log, verdict) {
                 self.report(log, obstacle);
             }
         }

@@ -21,10 +21,11 @@
 //! | `dirs` | The log directories: their locks, checkpoints and deleted partitions |
 //! | `cleaning.rs` | Which logs are being compacted, or have compaction paused. The cleaner's throttle |
 //! | `sweep.rs` | No state of the logs. It removes the deleted segments and logs that are due, for a tick or after another call |
-//! | `limit_warnings.rs`, `on_roll.rs` | Which warnings about limits the program has had. Which logs await retention |
+//! | `limit_warnings.rs` | Which warnings about limits the program has had |
+//! | `retention.rs`, `on_roll.rs` | No state; it runs retention on a log. Which logs await retention |
 //! | `topics` | Stored and effective topic configuration |
 //! | `groups` | Committed offsets, and their correction when a log's records were replaced. A consumer's locked group files |
-//! | `retention` | No state. It runs retention, delete-records and truncation, in order with the checkpoints |
+//! | `truncation.rs` | No state. It runs delete-records and truncation, in order with the checkpoints |
 //! | `compaction` | The cleaner's metrics. It chooses the next log |
 //! | `for_store/queues.rs` | What it has measured in the segments of a store's queues. It compacts them |
 //! | `reclaim` | What earlier plans have learned about each log. It frees space for a write that has hit a limit or a full disk |
@@ -71,6 +72,7 @@ mod stats;
 mod sweep;
 mod tasks;
 mod topics;
+mod truncation;
 mod write_batch;
 mod write_queue;
 
@@ -126,6 +128,7 @@ pub use tasks::TickResult;
 use topics::Topics;
 pub use topics::{BrokerTopic, stored_log_id};
 pub(crate) use topics::{BrokerView, StoredTopics};
+use truncation::Truncations;
 pub use write_batch::WriteBatch;
 pub(crate) use write_queue::{Queued, WriteQueue};
 
@@ -192,10 +195,10 @@ pub struct Manager {
     registry: Arc<Registry>,
     dirs: Arc<Dirs>,
     cleaning: Arc<Cleaning>,
-    limit_warnings: Arc<LimitWarnings>,
+    retention: Arc<Retention>,
     topics: Arc<Topics>,
     groups: Arc<Groups>,
-    retention: Arc<Retention>,
+    truncations: Truncations,
     compaction: Arc<Compaction>,
     reclaim: Arc<Reclaim>,
     lifecycle: Lifecycle,
@@ -208,6 +211,7 @@ struct LowerParts {
     dirs: Arc<Dirs>,
     cleaning: Arc<Cleaning>,
     limit_warnings: Arc<LimitWarnings>,
+    retention: Arc<Retention>,
     on_roll: Arc<OnRoll>,
 }
 
@@ -312,8 +316,17 @@ impl Manager {
         let dirs = Arc::new(dirs);
         let sweep = Sweep::new(&options.config, &context, &registry, &dirs);
         let runs_upkeep = options.config.runs_upkeep();
+        let retention = Retention::new(&context, &cleaning, &limit_warnings);
         let lower = LowerParts {
-            on_roll: OnRoll::new(runs_upkeep, &limit_warnings, &sweep, &cleaning, &context),
+            on_roll: OnRoll::new(
+                runs_upkeep,
+                &limit_warnings,
+                &retention,
+                &sweep,
+                &cleaning,
+                &context,
+            ),
+            retention,
             context,
             registry,
             dirs,
@@ -322,11 +335,11 @@ impl Manager {
         };
         let topics = Arc::new(Topics::new(&lower, &options, stored));
         let groups = Arc::new(Groups::new(&lower, &topics));
-        let retention = Arc::new(Retention::new(&lower, &groups));
+        let truncations = Truncations::new(&lower, &groups);
         let lifecycle = Lifecycle::new(&lower, &topics, &groups, &options);
         // The loaded logs can be prepared for serving only now that the parts which they call exist.
         lifecycle.admit_loaded(&mut report)?;
-        let compaction = Arc::new(Compaction::new(&lower, &topics, &groups, &retention));
+        let compaction = Arc::new(Compaction::new(&lower, &topics, &groups));
         Ok(Self {
             reclaim: Reclaim::new(&lower, &topics, &compaction, Queues::new(&lower, &groups)),
             compaction,
@@ -336,10 +349,10 @@ impl Manager {
             registry: lower.registry,
             dirs: lower.dirs,
             cleaning: lower.cleaning,
-            limit_warnings: lower.limit_warnings,
             topics,
             groups,
-            retention,
+            truncations,
+            retention: lower.retention,
             lifecycle,
         })
     }

@@ -5,7 +5,7 @@
 //! neither cost I/O nor hide an I/O error.
 
 use crate::config::{LogConfig, OnFull};
-use crate::log::Log;
+use crate::log::{Holder, Log, RetentionVerdict};
 use crate::types::{Offset, TimestampMs};
 
 /// A compacted log may have this many bytes beyond three times its live data.
@@ -52,13 +52,13 @@ impl Obstacle {
     }
 }
 
-/// The obstacles of a log on which retention has just run.
-pub(super) fn after_retention(log: &Log) -> Vec<Obstacle> {
+/// The obstacles of a log on which retention has just acted on `verdict`.
+pub(super) fn after_retention(log: &Log, verdict: &RetentionVerdict) -> Vec<Obstacle> {
     let config = log.config();
     let found = [
-        of_size(log, &config),
+        of_size(log, &config, verdict.by_size.held_by),
         of_producers(log, &config),
-        of_oldest_segment(log, &config),
+        of_oldest_segment(log, &config, verdict.by_age.held_by),
         of_active_segment(log, &config),
         of_compaction(log, &config),
     ];
@@ -93,20 +93,15 @@ fn slack_ms(limit: i64) -> i64 {
 }
 
 /// Why the log exceeds its `retention.bytes`, if it does.
-fn of_size(log: &Log, config: &LogConfig) -> Option<Obstacle> {
+fn of_size(log: &Log, config: &LogConfig, holder: Option<Holder>) -> Option<Obstacle> {
     let problem = size_excess(log, config)?;
-    let refuses = config.on_full == Some(OnFull::Refuse);
-    let holders = Holders {
-        transactions: !config.rules.follows_kafka,
-        groups: refuses || config.rules.keeps_unconsumed,
-    };
-    if let Some(mut obstacle) = holders.obstacle_below(log, end_of_oldest_segment(log), &problem) {
+    if let Some(mut obstacle) = of_holder(log, holder, &problem) {
         if obstacle.cause == Cause::Group {
             obstacle.text += "; set klog.on.full=delete to delete them, or klog.on.full=refuse to refuse appends";
         }
         return Some(obstacle);
     }
-    if refuses {
+    if config.on_full == Some(OnFull::Refuse) {
         let reason = "klog.on.full=refuse keeps its records; delete some, or raise the limit";
         return Some(Obstacle::new(Cause::Refusal, &problem, reason));
     }
@@ -146,7 +141,7 @@ fn of_producers(log: &Log, config: &LogConfig) -> Option<Obstacle> {
 }
 
 /// Why the oldest segment outlives `retention.ms`, if it does. Retention by age stops at the first segment that it cannot delete.
-fn of_oldest_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
+fn of_oldest_segment(log: &Log, config: &LogConfig, holder: Option<Holder>) -> Option<Obstacle> {
     let limit = config.stated_retention_ms()?;
     let time = log.segments().first()?.cached_max_timestamp()?;
     if time.0.saturating_sub(log.now().0) > slack_ms(limit) {
@@ -158,12 +153,7 @@ fn of_oldest_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
         );
         return Some(Obstacle::new(Cause::FutureTimestamp, &problem, &reason));
     }
-    let problem = age_excess(log, config, time)?;
-    let holders = Holders {
-        transactions: !config.rules.follows_kafka,
-        groups: true,
-    };
-    holders.obstacle_below(log, end_of_oldest_segment(log), &problem)
+    of_holder(log, holder, &age_excess(log, config, time)?)
 }
 
 /// Why the active segment delays retention or compaction, if it does. The first records of a segment stay until its last one has expired,
@@ -246,12 +236,16 @@ fn of_compaction(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     if held_bytes <= 2 * unheld_bytes + COMPACTED_SLACK_BYTES && !is_late {
         return None;
     }
-    let holders = Holders {
-        transactions: true,
-        groups: true,
+    let end = after_first.base_offset();
+    let holder = if log.high_watermark() < end {
+        Holder::HighWatermark
+    } else if log.last_stable_offset() < end {
+        Holder::Transaction
+    } else {
+        Holder::Group
     };
     let problem = format!("{held_bytes} bytes of the log are not compacted");
-    holders.obstacle_below(log, after_first.base_offset(), &problem)
+    of_holder(log, Some(holder), &problem)
 }
 
 fn end_of_oldest_segment(log: &Log) -> Offset {
@@ -260,30 +254,21 @@ fn end_of_oldest_segment(log: &Log) -> Offset {
     second.map_or_else(|| log.end_offset(), |second| second.base_offset())
 }
 
-/// Which causes to consider for records that a limit does not remove. The high watermark is always considered.
-struct Holders {
-    transactions: bool,
-    groups: bool,
-}
-
-impl Holders {
-    /// The obstacle that holds a record below `end`, if there is one.
-    fn obstacle_below(&self, log: &Log, end: Offset, problem: &str) -> Option<Obstacle> {
-        let high_watermark = log.high_watermark();
-        if high_watermark < end {
-            let reason = format!("its high watermark is {high_watermark}; raise that");
-            return Some(Obstacle::new(Cause::HighWatermark, problem, &reason));
+/// The obstacle for a `holder` of the log's records, if the program can remove it.
+fn of_holder(log: &Log, holder: Option<Holder>, problem: &str) -> Option<Obstacle> {
+    let (cause, reason) = match holder? {
+        Holder::HighWatermark => {
+            let offset = log.high_watermark();
+            let reason = format!("its high watermark is {offset}; raise that");
+            (Cause::HighWatermark, reason)
         }
-        let stable = log.last_stable_offset();
-        if self.transactions && stable < end {
-            let reason = format!("a transaction is open at offset {stable}; commit or abort it");
-            return Some(Obstacle::new(Cause::Transaction, problem, &reason));
+        Holder::Transaction => {
+            let offset = log.last_stable_offset();
+            let reason = format!("a transaction is open at offset {offset}; commit or abort it");
+            (Cause::Transaction, reason)
         }
-        let (position, _) = log.holding_group()?;
-        if !self.groups {
-            return None;
-        }
-        let reason = log.describe_hold()?;
-        (position < end).then(|| Obstacle::new(Cause::Group, problem, &reason))
-    }
+        Holder::Group => (Cause::Group, log.describe_hold()?),
+        Holder::DeadJob | Holder::Refusal => return None,
+    };
+    Some(Obstacle::new(cause, problem, &reason))
 }

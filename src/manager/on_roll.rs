@@ -12,10 +12,10 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, Weak};
 
 use super::Task;
-use super::cleaning::{Cleaning, Work};
+use super::cleaning::Cleaning;
 use super::context::Context;
-use super::dirs::remove_oldest;
 use super::limit_warnings::LimitWarnings;
+use super::retention::{Retention, Trigger};
 use super::sweep::Sweep;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
@@ -44,6 +44,7 @@ pub(super) struct OnRoll {
     requested: Mutex<BTreeSet<TopicPartition>>,
     reclaim: OnceLock<Weak<dyn FreeSpace>>,
     limit_warnings: Arc<LimitWarnings>,
+    retention: Arc<Retention>,
     sweep: Arc<Sweep>,
     cleaning: Arc<Cleaning>,
     context: Arc<Context>,
@@ -53,6 +54,7 @@ impl OnRoll {
     pub(super) fn new(
         runs_upkeep: bool,
         limit_warnings: &Arc<LimitWarnings>,
+        retention: &Arc<Retention>,
         sweep: &Arc<Sweep>,
         cleaning: &Arc<Cleaning>,
         context: &Arc<Context>,
@@ -63,6 +65,7 @@ impl OnRoll {
             requested: Mutex::default(),
             reclaim: OnceLock::new(),
             limit_warnings: Arc::clone(limit_warnings),
+            retention: Arc::clone(retention),
             sweep: Arc::clone(sweep),
             cleaning: Arc::clone(cleaning),
             context: Arc::clone(context),
@@ -142,14 +145,13 @@ impl OnRoll {
         // Deleted files count against the limit on the disk, and the background thread may not have removed them yet.
         let removed = log.remove_due(TimestampMs(i64::MAX)).map(drop);
         let retained = if log.config().needs_retention_at(log.size_bytes()) {
-            self.remove_excess(log)
+            self.retention.run(log, Trigger::Urgent).map(drop)
         } else if self.cleaning.has_threads() {
             self.requested.lock().insert(log.partition().clone());
             self.context.syncs().wake().ring();
             Ok(())
         } else {
-            let work = self.cleaning.begin_if_free(log.partition());
-            work.map_or(Ok(()), |work| self.remove_expired(log, &work))
+            self.retention.run(log, Trigger::Roll).map(drop)
         };
         if let Err(error) = removed.and(retained) {
             self.report_failure(log, &error);
@@ -177,30 +179,6 @@ impl OnRoll {
         {
             self.report_failure(log, &error);
         }
-    }
-
-    /// Runs the retention of a log that cannot take another segment within its bound, even if that aborts a cleaner pass.
-    fn remove_excess(&self, log: &Log) -> Result<()> {
-        // A cleaner pass is aborted only if there is something to delete. `in_background` is the configuration without the limits that are
-        // suspended for this log.
-        if log.expired_under(&log.config().in_background())?.segments == 0 {
-            self.limit_warnings.check_limits(log);
-            return Ok(());
-        }
-        let Some(work) = self.cleaning.begin_urgently(log.partition()) else {
-            self.limit_warnings.check_paused(log);
-            return Ok(());
-        };
-        self.remove_expired(log, &work)
-    }
-
-    /// Removes the expired segments, and then warns if the log still exceeds a limit.
-    fn remove_expired(&self, log: &Log, work: &Work<'_>) -> Result<()> {
-        if remove_expired(log, work)? {
-            self.cleaning.segments_deleted(log.partition());
-        }
-        self.limit_warnings.check_limits(log);
-        Ok(())
     }
 
     /// Runs `operation` again for as long as it lacks space and some can be freed. No record of the topic `spared` is deleted for it.
@@ -240,6 +218,9 @@ impl OnRoll {
 impl LogListener for OnRoll {
     fn before_first_append(&self, log: &Log) {
         self.opened(log);
+        if !log.config().cleanup_policy.compact {
+            log.dir_health().space().add_active_log();
+        }
     }
 
     fn before_appends(&self, log: &Log) {
@@ -272,21 +253,4 @@ impl LogListener for OnRoll {
     fn appended_expired(&self, log: &Log, newest: TimestampMs, limit_ms: i64) {
         self.limit_warnings.report_expired(log, newest, limit_ms);
     }
-}
-
-/// Removes the expired segments at once, and returns whether there were any. The `Work` proves that the caller has exclusive use of the
-/// log.
-pub(super) fn remove_expired(log: &Log, _: &Work<'_>) -> Result<bool> {
-    let expired = log.expired_under(&log.config().in_background())?;
-    log.warn_of_unconsumed(expired.log_start, "retention.bytes");
-    let mut has_removed = false;
-    for _ in 0..expired.segments {
-        let removed = log.spilling(|| remove_oldest(log, expired.log_start))?;
-        has_removed |= removed.is_some();
-    }
-    // This only updates a metric.
-    log.end_retention();
-    // Files that other calls have marked as deleted would exceed the limit too.
-    log.remove_due(TimestampMs(i64::MAX))?;
-    Ok(has_removed)
 }

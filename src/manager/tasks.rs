@@ -6,9 +6,10 @@
 use std::sync::Arc;
 
 use super::registry::for_each;
+use super::retention::Trigger;
 use super::schedule::later;
 use super::sweep::Sweep;
-use super::{Access, Manager, Pass, Task};
+use super::{Access, Manager, Pass, Retained, Task};
 use crate::error::Result;
 use crate::io::{Bell, wall_time};
 use crate::log::{Log, Urgency};
@@ -103,10 +104,27 @@ impl Manager {
     pub(super) fn retain_promptly(&self, mut logs: Vec<Arc<Log>>) {
         logs.retain(|log| log.is_online() && self.reclaim.on_roll().follows_rule_of(log));
         if self.context.check_writable().is_ok()
-            && let Err(error) = self.retention.retain_promptly(&logs)
+            && let Err(error) = self.retention.run_each(logs, Trigger::Roll)
         {
             self.context.emit_task_failed(Task::Retention, &error);
         }
+    }
+
+    /// One pass of retention over the managed logs.
+    pub(super) fn retain_managed(&self, pass: Pass) -> Result<Vec<Retained>> {
+        self.context.check_open()?;
+        if pass == Pass::Apply {
+            self.context.check_owned()?;
+        }
+        let mut logs = self.logs();
+        logs.retain(|log| {
+            let config = log.config();
+            // The cleaner runs the retention of compacted logs. A long pass over another log would delay that, so a log with prompt upkeep
+            // and `delete` in its policy is handled here too.
+            let is_prompt = config.rules.has_prompt_upkeep && config.cleanup_policy.delete;
+            config.deletion.is_managed && (!config.cleanup_policy.compact || is_prompt)
+        });
+        self.retention.run_each(logs, Trigger::Periodic(pass))
     }
 
     /// Whether retention runs every [`PROMPT_RETENTION_MS`]. A store has a period of its own.
@@ -127,16 +145,34 @@ impl Manager {
     /// Syncs the rolled segments that appends have left to the tick. After a failure the next tick tries again, unless the directory is
     /// offline.
     fn sync_deferred_rolls(&self) -> Result<()> {
-        if !self.context.syncs().take_roll_request() {
-            return Ok(());
-        }
-        for_each(self.logs(), |log| {
+        let rolled = self.context.syncs().take_roll_requests();
+        let logs = rolled
+            .iter()
+            .filter_map(|partition| self.log(partition).ok());
+        Log::flush_each(&logs.collect::<Vec<_>>(), |log| {
             let synced = log.sync_deferred_rolls();
             if synced.as_ref().is_err_and(|e| !e.took_dir_offline()) {
-                self.context.syncs().keep_roll_request();
+                self.context.syncs().keep_roll_request(log.partition());
             }
             synced
         })
+    }
+
+    /// Syncs what the rolls have left to a checkpoint, so that it can store the present recovery points.
+    pub(super) fn complete_rolls(&self) -> Result<()> {
+        let mut logs = self.logs();
+        logs.retain(|log| log.has_incomplete_rolls() && log.is_online());
+        Log::flush_each(&logs, Log::complete_rolls)
+    }
+
+    /// Frees space in the directories that appends have brought close to their limit. Returns false if one is still close to it.
+    pub(crate) fn free_ahead(&self) -> bool {
+        self.reclaim.free_ahead()
+    }
+
+    /// The signal for a call of [`Self::free_ahead`], or `None` if no directory ever needs one.
+    pub(crate) fn near_limit_bell(&self) -> Option<Arc<Bell>> {
+        self.context.shared().spaces().near_limit_bell()
     }
 
     /// Copies the offsets of consumers in other processes into `__consumer_offsets`. They are valid without that copy, so a failure is
@@ -199,7 +235,7 @@ impl Manager {
                 }
                 // From the first periodic pass on, retention no longer waits for the program to open a log.
                 self.reclaim.on_roll().stop_waiting();
-                let retained = self.retention.retain_all(Pass::Apply).map(drop);
+                let retained = self.retain_managed(Pass::Apply).map(drop);
                 let compacted = self.reclaim.queues().compact_in_background(&self.logs());
                 // The retention task also brings the manifests up to date, and resizes the reserves: it refills those that were used, and
                 // returns what a store has not needed since the last pass.
@@ -216,6 +252,7 @@ impl Manager {
                     // A summary stores the indexes and producers of a large active segment, so that recovery can skip its synced part.
                     self.logs().iter().for_each(|log| log.summarize());
                 }
+                let completed = self.complete_rolls();
                 let open = self.context.check_open();
                 let stored = open.and_then(|()| self.dirs.checkpoint_all(Urgency::IfChanged));
                 if task == Task::Checkpoint
@@ -223,7 +260,7 @@ impl Manager {
                 {
                     self.fold_group_files();
                 }
-                written.and(stored)
+                written.and(completed).and(stored)
             }
             Task::DeleteLogs => {
                 self.context.check_open()?;

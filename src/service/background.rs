@@ -15,12 +15,17 @@ use crate::manager::Manager;
 /// The longest that the thread sleeps: the clock may be set, and keys may change.
 const LONGEST_WAIT_MS: i64 = 1000;
 
-/// A thread that runs a manager's tasks when they are due, and `log.cleaner.threads` that clean its logs, more or fewer when
+/// How often the thread of the tasks checks whether cleaners are needed, which visits all logs.
+const CLEANER_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// How long the thread that frees space rests if it could not free enough. Otherwise each append would start another survey.
+const FREEING_BACKOFF_MS: u64 = 100;
+
+/// A thread that runs a manager's tasks when they are due, one that frees space under `klog.dir.max.bytes`, and `log.cleaner.threads` that clean its logs, more or fewer when
 /// that changes. They end when this is dropped, after the task that runs; a pass of the cleaner ends early.
 #[derive(Debug)]
 pub struct Background {
     shared: Arc<Shared>,
-    thread: Option<JoinHandle<()>>,
+    threads: Vec<JoinHandle<()>>,
 }
 
 #[derive(Debug, Default)]
@@ -30,6 +35,8 @@ struct Shared {
     wake: Arc<Bell>,
     /// Wakes only the thread that ticks. A roll rings it too.
     wake_tasks: Arc<Bell>,
+    /// Wakes the thread that frees space, if there is one.
+    near_limit: Option<Arc<Bell>>,
     /// The failure of the last tick that failed.
     failure: Mutex<Option<Error>>,
     has_panicked: Arc<AtomicBool>,
@@ -46,20 +53,27 @@ impl Background {
             has_panicked,
             wake_tasks: manager.start_background(&wake),
             wake,
+            near_limit: manager.near_limit_bell(),
             ..Shared::default()
         });
         let mut started = Self {
             shared: Arc::clone(&shared),
-            thread: None,
+            threads: Vec::new(),
         };
         if manager.config().broker.cleaner.enable {
             manager.clean_in_threads();
             shared.adjust_cleaners(manager)?;
         }
+        if let Some(bell) = shared.near_limit.clone() {
+            let (weak, shared) = (Arc::downgrade(manager), Arc::clone(&shared));
+            let work = move || free_ahead(&weak, &shared, &bell);
+            started.threads.push(thread::spawn("klog-space", work)?);
+        }
         let weak = Arc::downgrade(manager);
-        started.thread = Some(thread::spawn("klog-background", move || {
-            run(&weak, &shared);
-        })?);
+        let work = move || run(&weak, &shared);
+        started
+            .threads
+            .push(thread::spawn("klog-background", work)?);
         Ok(started)
     }
 
@@ -83,7 +97,10 @@ impl Drop for Background {
         self.shared.is_stopped.store(true, Ordering::SeqCst);
         self.shared.wake.ring();
         self.shared.wake_tasks.ring();
-        if let Some(thread) = self.thread.take() {
+        if let Some(bell) = &self.shared.near_limit {
+            bell.ring();
+        }
+        for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
         for thread in self.shared.cleaners.lock().drain(..) {
@@ -188,15 +205,40 @@ fn clean(manager: &Weak<Manager>, shared: &Shared, number: usize) {
     }
 }
 
+/// The thread that frees space ahead of the writers. It is not the one that ticks, because a compaction would delay the flushes.
+fn free_ahead(manager: &Weak<Manager>, shared: &Shared, near_limit: &Bell) {
+    loop {
+        let heard = near_limit.listen();
+        if shared.is_stopped.load(Ordering::SeqCst) {
+            return;
+        }
+        let Some(manager) = manager.upgrade() else {
+            return;
+        };
+        let Ok(has_freed_all) = catch_unwind(AssertUnwindSafe(|| manager.free_ahead())) else {
+            return shared.note_panic();
+        };
+        drop(manager);
+        if !has_freed_all {
+            shared.is_over_after(shared.wake.listen(), FREEING_BACKOFF_MS);
+        }
+        near_limit.sleep(heard, Deadline::within_or_never(None));
+    }
+}
+
 fn run(manager: &Weak<Manager>, shared: &Arc<Shared>) {
+    let mut cleaner_check = Deadline::within(Duration::ZERO);
     loop {
         let heard = shared.wake_tasks.listen();
         let wait_ms = {
             let Some(manager) = manager.upgrade() else {
                 return;
             };
-            if let Err(e) = shared.adjust_cleaners(&manager) {
-                shared.fail(e);
+            if cleaner_check.has_passed() {
+                cleaner_check = Deadline::within(CLEANER_CHECK_INTERVAL);
+                if let Err(e) = shared.adjust_cleaners(&manager) {
+                    shared.fail(e);
+                }
             }
             let Ok(ticked) = catch_unwind(AssertUnwindSafe(|| manager.tick())) else {
                 return shared.note_panic();

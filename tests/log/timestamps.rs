@@ -86,7 +86,9 @@ fn a_lookup_between_the_steps_of_retention_finds_what_it_finds_after_them() {
     let manager = home.open();
     let log = t0(&manager);
     let answers = |log: &Log| (0..=41).map(|n| place(log, n * 10)).collect::<Vec<_>>();
-    assert!(log.begin_retention().unwrap());
+    let expired = log.expired().unwrap();
+    assert!(expired.segments > 0);
+    log.delete_records(expired.log_start).unwrap();
     let between = answers(&log);
 
     log.delete_below_start().unwrap();

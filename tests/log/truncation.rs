@@ -515,3 +515,17 @@ fn log_md_14_5_the_log_start_goes_up_and_segments_go() {
     log.roll().unwrap();
     retained(&[30]);
 }
+
+#[test]
+fn retention_frees_an_active_segment_that_has_only_deleted_records() {
+    let home = Home::new().with_klog_defaults();
+    let manager = home.open();
+    let log = t0(&manager);
+    fill(&log, 3);
+    for (before, expected) in [(2, 0), (3, 3)] {
+        manager.delete_records(&log, Offset(before)).unwrap();
+        manager.retain(&log, klog::Pass::Apply).unwrap();
+        assert_eq!(bases(&log), [expected]);
+    }
+    assert_eq!((ends(&log), log.size_bytes()), ((3, 3, 3), 0));
+}

@@ -221,22 +221,35 @@ fn readers_go_on_and_files_go_after_their_delay() {
     assert_eq!(i64::from_be_bytes(first), 5);
 }
 
-/// Before a segment goes the log start is on disk: a name that a power cut brings back is below it.
+/// Retention writes no checkpoint, so its removals must be durable by themselves.
 #[test]
-fn d32_the_log_start_is_stored_first() {
-    let home = Home::new().set("retention.ms", 1000);
-    let manager = home.open();
-    let log = t0(&manager);
-    one(&log, 1000);
-    one(&log, 1001);
-    fill(&log, 1);
-    retain(&manager, &log);
-    let stored = std::fs::read_to_string(home.dir.join("log-start-offset-checkpoint")).unwrap();
-    assert_eq!(stored, "0\n1\nt 0 2\n");
-    std::fs::rename(home.path("1.log.deleted"), home.path("1.log")).unwrap();
-    manager.abandon();
-    let log = t0(&home.open());
-    assert_eq!((log.start_offset().0, offsets(&log, 2)), (2, vec![2]));
+fn d32_no_power_cut_brings_back_what_retention_has_deleted() {
+    for segments in [1, 2, 5] {
+        let (home, disk) = (
+            Home::at("/d".as_ref()).set("retention.ms", 1000),
+            klog::SimFs::new(),
+        );
+        let open = |disk: &klog::SimFs| {
+            let options = klog::ManagerOptions {
+                fs: Arc::new(disk.clone()),
+                missing_dir: klog::MissingDir::Create,
+                ..home.options()
+            };
+            Manager::open(options).unwrap()
+        };
+        let manager = open(&disk);
+        let log = t0(&manager);
+        (0..segments).for_each(|n| one(&log, 1000 + n));
+        fill(&log, 1);
+        assert_eq!(retain(&manager, &log).1, segments);
+        for seed in 0..20 {
+            let log = t0(&open(&disk.after_power_cut(seed)));
+            assert_eq!(
+                (log.start_offset().0, bases(&log)),
+                (segments, vec![segments])
+            );
+        }
+    }
 }
 
 #[test]

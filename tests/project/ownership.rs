@@ -62,9 +62,14 @@ const OWNERS: [Owner; 3] = [
             ("limit_warnings", "LimitWarnings", "context obstacles"),
             ("sweep", "Sweep", "context registry dirs"),
             (
+                "retention",
+                "Retention",
+                "context registry cleaning limit_warnings",
+            ),
+            (
                 "on_roll",
                 "OnRoll",
-                "context dirs cleaning limit_warnings sweep",
+                "context cleaning limit_warnings sweep retention",
             ),
             (
                 "topics",
@@ -73,9 +78,9 @@ const OWNERS: [Owner; 3] = [
             ),
             ("groups", "Groups", "context registry dirs topics"),
             (
-                "retention",
-                "Retention",
-                "context registry dirs cleaning limit_warnings groups",
+                "truncation",
+                "Truncations",
+                "context registry dirs cleaning groups",
             ),
             (
                 "compaction",
@@ -91,7 +96,7 @@ const OWNERS: [Owner; 3] = [
             (
                 "reclaim",
                 "Reclaim",
-                "context registry dirs cleaning on_roll topics compaction queues",
+                "context registry dirs cleaning retention on_roll topics compaction queues",
             ),
             (
                 "lifecycle",

@@ -21,6 +21,7 @@ mod machine;
 mod mixed_load;
 mod outbox;
 mod real;
+mod recorder;
 mod resuming;
 mod soak;
 mod space;

@@ -178,6 +178,17 @@ impl Budget {
         }
     }
 
+    /// The size at which each of `active` logs that are not compacted rolls. The active segments of logs that refuse appends then take
+    /// at most a quarter of the limit, and a log that `deletes` loses an eighth of its share at a time. The minimum bounds the share of the
+    /// index files. But a refusing log frees only what has been consumed, so its segments must close even if there are very many.
+    pub(super) fn segment_bytes_among(self, active: u64, deletes: bool) -> u64 {
+        let share = self.limit / active.max(1);
+        if deletes {
+            return (share / 8).max(16 * self.block);
+        }
+        (share / 4).max((share / 3).clamp(4 * self.block, 32 * self.block))
+    }
+
     pub(crate) fn roll_bytes(self) -> u64 {
         ROLL_BLOCKS * self.block
     }

@@ -40,10 +40,10 @@ mod spaces;
 mod waiters;
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
-use super::{DirEntry, FileSystem};
+use super::{Bell, DirEntry, FileSystem};
 use crate::config::DirRules;
 use crate::error::{Error, ErrorKind, Result, SpaceBound};
 
@@ -68,6 +68,9 @@ const BLOCK_BYTES: u64 = 4096;
 const LIMIT_BLOCKS_MIN: u64 = 256;
 /// The size of the journal, unless that is more than a sixteenth of the volume or the limit.
 const JOURNAL_BYTES: u64 = 8 << 20;
+
+/// See [`Space::lead_bytes`].
+const LEADS_PER_LIMIT: u64 = 64;
 
 /// XFS wants far more free blocks for a new file than it then uses.
 fn is_on_xfs(fs: &dyn FileSystem, dir: &Path) -> bool {
@@ -115,10 +118,16 @@ pub(crate) struct Space {
     journal_bytes: AtomicU64,
     /// The size at which logs that are not compacted roll: refusing ones, and deleting ones.
     roll_bytes: [AtomicU64; 2],
+    /// How many logs share the limit when those sizes are chosen.
+    active_logs: AtomicU64,
+    /// Whether appends have come close to the limit. The bell is rung when they do.
+    is_near_limit: AtomicBool,
+    near_limit_bell: Arc<Bell>,
+    is_on_xfs: AtomicBool,
 }
 
 impl Space {
-    fn new(dir: &Path) -> Self {
+    fn new(dir: &Path, near_limit_bell: &Arc<Bell>) -> Self {
         Self {
             dir: dir.to_path_buf(),
             rules: OnceLock::new(),
@@ -129,6 +138,10 @@ impl Space {
             promised: AtomicU64::new(0),
             journal_bytes: AtomicU64::new(JOURNAL_BYTES),
             roll_bytes: [u64::MAX; 2].map(AtomicU64::new),
+            active_logs: AtomicU64::new(0),
+            is_near_limit: AtomicBool::new(false),
+            near_limit_bell: Arc::clone(near_limit_bell),
+            is_on_xfs: AtomicBool::new(false),
         }
     }
 
@@ -145,6 +158,7 @@ impl Space {
         }
         let reserve = volume.map(|volume| Reserve::new(fs, &self.dir, volume, limit));
         let _ = self.rules.set(rules);
+        self.is_on_xfs.store(is_on_xfs(&**fs, &self.dir), SeqCst);
         let disk_bytes = volume.and_then(|volume| volume.as_limit_under(rules));
         let bounds = Bounds {
             limit: limit
@@ -357,13 +371,48 @@ impl Space {
             .map(|ledger| ledger.used())
     }
 
-    /// The segment size that the planner has chosen for deleting topics, or for refusing ones.
+    /// The segment size that suits the limit, for deleting topics, or for refusing ones.
     pub(crate) fn roll_bytes(&self, deletes: bool) -> u64 {
         self.roll_bytes[usize::from(deletes)].load(SeqCst)
     }
 
-    pub(crate) fn set_roll_bytes(&self, deletes: bool, bytes: u64) {
-        self.roll_bytes[usize::from(deletes)].store(bytes, SeqCst);
+    /// Fits the segment sizes to one more log that is being appended to, and is not compacted.
+    pub(crate) fn add_active_log(&self) {
+        self.fit_segments(self.active_logs.fetch_add(1, SeqCst) + 1);
+    }
+
+    /// Corrects the number of such logs.
+    pub(crate) fn set_active_logs(&self, count: u64) {
+        self.active_logs.store(count, SeqCst);
+        self.fit_segments(count);
+    }
+
+    fn fit_segments(&self, active_logs: u64) {
+        if let Some(budget) = self.budget() {
+            for deletes in [false, true] {
+                let bytes = budget.segment_bytes_among(active_logs, deletes);
+                self.roll_bytes[usize::from(deletes)].store(bytes, SeqCst);
+            }
+        }
+    }
+
+    /// How close to the limit appends may come before space is freed ahead of them. `None` in a store, which admits its writes itself.
+    #[inline]
+    fn lead_bytes(&self) -> Option<u64> {
+        let limit = self.limit()?;
+        (!self.rules().treats_disk_as_limit).then_some(limit / LEADS_PER_LIMIT)
+    }
+
+    /// If appends have come that close since the last call, returns a request for twice that space.
+    pub(crate) fn take_request_to_free(&self) -> Option<Request> {
+        let lead = self.lead_bytes()?;
+        let is_near = self.is_near_limit.swap(false, SeqCst);
+        is_near.then(|| Request::default().leaving(2 * lead))
+    }
+
+    /// Whether the file system allocates blocks beyond the end of a growing file, and keeps them until the file is truncated.
+    pub(crate) fn allocates_ahead(&self) -> bool {
+        self.is_on_xfs.load(SeqCst)
     }
 
     /// Begins a deletion of keys or a step of compaction. On a full disk it may use a part of a reserve of fixed size, and leaves the rest
@@ -410,12 +459,19 @@ impl Space {
                 .filter(|_| !is_essential() || reserve.is_whole())
                 .inspect(|inodes| inodes.refill());
         }
-        match self.ledger.get() {
-            Some(ledger) => ledger
-                .claim_quickly(request)
-                .map_or_else(|| self.claim_exactly(ledger, request), Ok),
-            None => Ok(0),
+        let Some(ledger) = self.ledger.get() else {
+            return Ok(0);
+        };
+        let claimed = match ledger.claim_quickly(request) {
+            Some(claimed) => claimed,
+            None => self.claim_exactly(ledger, request)?,
+        };
+        if self.lead_bytes().is_some_and(|lead| ledger.lacks(lead))
+            && !self.is_near_limit.swap(true, SeqCst)
+        {
+            self.near_limit_bell.ring();
         }
+        Ok(claimed)
     }
 
     /// Whether [`Self::claim`] would first refill the reserve, which syncs.

@@ -7,24 +7,35 @@ use super::inodes::Inodes;
 use super::privilege::{is_essential, with_essential};
 use super::reserve::Reserve;
 use super::{Space, Waiters, ledger};
+use crate::io::Bell;
 
 /// The log directories of a manager.
 #[derive(Debug, Default)]
 pub(crate) struct Spaces {
     all: boxcar::Vec<Arc<Space>>,
     waiters: Waiters,
+    near_limit_bell: Arc<Bell>,
 }
 
 impl Spaces {
     /// Adds a directory. It has neither a limit nor a reserve until [`Space::open`].
     pub(crate) fn add(&self, dir: &Path) -> Arc<Space> {
-        let space = Arc::new(Space::new(dir));
+        let space = Arc::new(Space::new(dir, &self.near_limit_bell));
         self.all.push(Arc::clone(&space));
         space
     }
 
     pub(crate) fn waiters(&self) -> &Waiters {
         &self.waiters
+    }
+
+    /// The signal that appends have come close to the limit of a directory, or `None` if no directory gives it.
+    pub(crate) fn near_limit_bell(&self) -> Option<Arc<Bell>> {
+        let is_used = self
+            .all
+            .iter()
+            .any(|(_, space)| space.lead_bytes().is_some());
+        is_used.then(|| Arc::clone(&self.near_limit_bell))
     }
 
     pub(super) fn holding(&self, path: &Path) -> Option<&Arc<Space>> {

@@ -103,6 +103,16 @@ impl Log {
         self.flusher.sync_deferred_rolls()
     }
 
+    /// Whether a deferred roll keeps a checkpoint from storing the present recovery point.
+    pub(crate) fn has_incomplete_rolls(&self) -> bool {
+        self.published.has_incomplete_rolls()
+    }
+
+    /// Syncs what such rolls have left to the next checkpoint.
+    pub(crate) fn complete_rolls(&self) -> Result<()> {
+        self.flusher.complete_rolls()
+    }
+
     /// Stores the indexes and a producer snapshot of a large active segment. From the next checkpoint on, recovery and readers in other
     /// processes can skip its synced part. A failure is not returned, because they then only have to scan more of the segment. A failure
     /// that may have lost data still takes the directory offline.

@@ -8,50 +8,102 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::io::{wall_offset_ms, wall_time};
 use crate::log::counters::retention_percent;
 use crate::log::dir::spill;
-use crate::log::{Deleted, Expired, Log, SegmentList, TruncationCount};
+use crate::log::{Deleted, Log, Removal, RetentionVerdict, SegmentList, TruncationCount};
 use crate::segment::{Segment, SegmentWriter};
 use crate::types::{Offset, TimestampMs};
 
+/// How many files a deletion may spill to borrow their space. There is a limit because another process may take whatever is freed.
+const BORROWED_FILES_MAX: usize = 8;
+
 impl Log {
-    /// Returns the segments that retention would delete now.
+    /// Returns what retention would delete now.
     #[doc(hidden)]
-    pub fn expired(&self) -> Result<Expired> {
+    pub fn expired(&self) -> Result<RetentionVerdict> {
         self.expired_under(&self.config())
     }
 
     /// As [`Self::expired`], with the limits of `config`.
-    pub(crate) fn expired_under(&self, config: &LogConfig) -> Result<Expired> {
-        self.remover.expired(
-            config,
-            || self.consumed_segments_end(),
-            || self.first_dead_job(),
-        )
-    }
-
-    /// The first step of retention: raises the log start offset past the expired segments. Returns whether there are any.
-    #[doc(hidden)]
-    pub fn begin_retention(&self) -> Result<bool> {
-        self.begin_retention_under(&self.config())
-    }
-
-    /// As [`Self::begin_retention`], with the limits of `config`.
-    pub(crate) fn begin_retention_under(&self, config: &LogConfig) -> Result<bool> {
-        self.local.check_changeable()?;
-        let expired = self.expired_under(config)?;
-        if expired.segments > 0 {
-            // Warn if a group in `klog.retention.groups` loses records that it has not consumed. The warning gives the size limit as the
-            // cause, because by default retention by age keeps such records (`link.rs`).
-            self.warn_of_unconsumed(expired.log_start, "retention.bytes");
-            self.count_deleted_unread(self.remover.begin_retention(&expired))?;
+    pub(crate) fn expired_under(&self, config: &LogConfig) -> Result<RetentionVerdict> {
+        let first_unconsumed = || self.consumed_segments_end();
+        let first_dead_job = || self.first_dead_job();
+        let judge = || (self.remover).retention_verdict(config, first_unconsumed, first_dead_job);
+        let verdict = judge()?;
+        if cfg!(debug_assertions) && std::env::var_os("KLOG_COMPARE_VERDICTS").is_some() {
+            self.remover
+                .assert_as_before(config, &verdict, first_unconsumed, first_dead_job);
         }
-        Ok(expired.segments > 0)
+        Ok(verdict)
     }
 
-    /// The second step of retention: deletes the segments below the log start offset. [`Log::remove_retired`] later removes their
-    /// files.
+    /// Durably deletes the segments that end at or below `end`, oldest first. If that includes the active one, the log rolls. This works on
+    /// a full disk too. Nothing is deleted if the log's truncation counter is no longer `truncations`.
+    pub(crate) fn delete_below(
+        &self,
+        end: Offset,
+        truncations: u64,
+        removal: Removal,
+    ) -> Result<Deleted> {
+        self.spilling(|| {
+            // The closed segments go first, because the roll may need their space.
+            let mut deleted = self.delete_closed(end, truncations, removal)?;
+            if end >= self.end_offset() && self.size_bytes() > 0 && self.roll_to_delete()? {
+                let last = self.delete_closed(end, truncations, removal)?;
+                deleted.segments += last.segments;
+                deleted.bytes += last.bytes;
+            }
+            Ok(deleted)
+        })
+    }
+
+    /// As [`Self::delete_below`], but keeps the active segment.
+    fn delete_closed(&self, end: Offset, truncations: u64, removal: Removal) -> Result<Deleted> {
+        let delete = |removal| self.remover.delete_below(end, truncations, removal);
+        let deleted = match delete(removal) {
+            Err(e) if e.is_no_space() && removal == Removal::Delayed => delete(Removal::Now),
+            deleted => deleted,
+        };
+        self.count_deleted_unread(deleted)
+    }
+
+    /// Rolls, so that the active segment can be deleted. Returns false if the disk has no space for a new one.
+    fn roll_to_delete(&self) -> Result<bool> {
+        match self.borrowing_space(|| self.roll_for_upkeep()) {
+            Err(e) if e.is_no_space() => Ok(false),
+            rolled => rolled.map(|_| true),
+        }
+    }
+
+    /// Runs `write` again for as long as it finds the disk full, and spilling one of the log's files frees an inode and a few blocks. The
+    /// caller is inside [`Self::spilling`].
+    pub(crate) fn borrowing_space<T>(&self, write: impl Fn() -> Result<T>) -> Result<T> {
+        for _ in 0..BORROWED_FILES_MAX {
+            match write() {
+                Err(e) if e.is_no_space() && self.remover.borrow_space()? => {}
+                written => return written,
+            }
+        }
+        write()
+    }
+
+    /// Deletes the closed segments below the log start offset. [`Log::remove_retired`] later removes their files.
     #[doc(hidden)]
     pub fn delete_below_start(&self) -> Result<Deleted> {
-        self.remover.delete_below_start()
+        let truncations = self.truncation_count();
+        self.delete_closed(self.start_offset(), truncations, Removal::Delayed)
+    }
+
+    /// Fails if the log is read-only, closed or deleted.
+    pub(crate) fn check_changeable(&self) -> Result<()> {
+        self.local.check_changeable()
+    }
+
+    /// On a full disk, removes the deleted files without their delay, and writes the spilled ones if they fit now.
+    pub(crate) fn tidy_if_full(&self) -> Result<()> {
+        if self.is_online() && (self.dir_health().is_full() || self.has_spilled_files()) {
+            self.remove_due(TimestampMs(i64::MAX))?;
+            self.try_write_spilled()?;
+        }
+        Ok(())
     }
 
     /// The last step of retention: updates the metric RetentionSizeInPercent (tests/spec/manager.md 14).
@@ -261,16 +313,6 @@ impl Log {
             Err(e) if e.is_no_space() => Ok(()),
             other => other,
         }
-    }
-
-    /// Frees a little space by spilling one derived file. Returns whether there was such a file.
-    pub(crate) fn borrow_space(&self) -> Result<bool> {
-        self.remover.borrow_space()
-    }
-
-    /// Removes the oldest segment at once, on a full disk, if it is closed and ends at or below `limit`.
-    pub(crate) fn remove_oldest(&self, limit: Offset) -> Result<Option<Deleted>> {
-        self.count_deleted_unread(self.remover.remove_oldest(limit))
     }
 
     /// Drops the closed segments of a deleted log. Their memory-mapped indexes would otherwise stay allocated while a handle is open.

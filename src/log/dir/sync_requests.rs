@@ -8,7 +8,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::config::{BrokerConfig, LogConfig};
 use crate::io::Bell;
@@ -27,8 +26,8 @@ pub(crate) struct SyncRequests {
     unsynced_segments_max: usize,
     /// `klog.roll.defer.min.bytes`.
     defer_bytes_min: u64,
-    /// Whether a log has a rolled segment to sync, or needs a roll marker.
-    has_roll_request: AtomicBool,
+    /// The logs that have a rolled segment to sync, or need a roll marker.
+    roll_requests: Mutex<BTreeSet<TopicPartition>>,
     /// False if `log.flush.scheduler.interval.ms` is set.
     schedules_flushes: bool,
     /// The scheduled flushes, ordered by the time at which they are due.
@@ -58,25 +57,31 @@ impl SyncRequests {
         self.unsynced_segments_max
     }
 
-    /// Whether deferring the roll of a segment of this size is worth the cost of creating a roll marker.
-    pub(crate) fn is_worth_deferring(&self, segment_bytes: u64) -> bool {
-        self.unsynced_segments_max > 0 && segment_bytes >= self.defer_bytes_min
+    /// Whether deferring the roll of a segment of this size is worth the cost of creating a roll marker. It always is in a log that
+    /// `deletes_at_rolls`, whose segments are small because of its limit.
+    pub(crate) fn is_worth_deferring(
+        &self,
+        segment_bytes: u64,
+        deletes_at_rolls: impl FnOnce() -> bool,
+    ) -> bool {
+        self.unsynced_segments_max > 0
+            && (segment_bytes >= self.defer_bytes_min || deletes_at_rolls())
     }
 
     /// Requests the sync of a rolled segment, or the creation of a roll marker.
-    pub(crate) fn request_roll_sync(&self) {
-        self.keep_roll_request();
+    pub(crate) fn request_roll_sync(&self, partition: &TopicPartition) {
+        self.keep_roll_request(partition);
         self.wake.ring();
     }
 
-    /// Sets the roll request without waking the background thread. After a failed sync, this leaves the retry to the next tick.
-    pub(crate) fn keep_roll_request(&self) {
-        self.has_roll_request.store(true, Ordering::SeqCst);
+    /// Adds a roll request without waking the background thread. After a failed sync, this leaves the retry to the next tick.
+    pub(crate) fn keep_roll_request(&self, partition: &TopicPartition) {
+        self.roll_requests.lock().insert(partition.clone());
     }
 
-    /// Returns whether a roll sync was requested, and clears the request.
-    pub(crate) fn take_roll_request(&self) -> bool {
-        self.has_roll_request.swap(false, Ordering::SeqCst)
+    /// Removes and returns the logs that have requested a roll sync.
+    pub(crate) fn take_roll_requests(&self) -> BTreeSet<TopicPartition> {
+        std::mem::take(&mut self.roll_requests.lock())
     }
 
     /// Records the shortest delay of a log's flush, for [`Self::horizon`].

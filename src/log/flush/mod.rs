@@ -135,9 +135,9 @@ impl Flusher {
             return Ok(());
         }
         let end = flush.sync_active(sync_records)?;
-        // A deferred roll may have closed the segment at `end` during the sync. Its indexes must be durable before the recovery point
-        // reaches `end`. `sync_rolled` returns the append lock, which keeps out another roll until the recovery point is raised.
-        let _writer = flush.sync_rolled(end)?;
+        // A deferred roll may have closed the segment at `end` during the sync. The call returns the append lock, which keeps out
+        // another roll until the recovery point is raised.
+        let _writer = flush.sync_rolled_for_flush(end)?;
         self.raise_recovery_point(end.min(limit));
         Ok(())
     }

@@ -4,12 +4,13 @@
 
 use std::sync::Arc;
 
-use super::{FlushGuard, Flusher};
+use super::{FlushGuard, Flusher, sync_records};
 use crate::error::Result;
+use crate::format::names::SegmentFileKind::{OffsetIndex, Snapshot, TimeIndex, TxnIndex};
 use crate::io::OpenMode;
 use crate::log::marker_file;
-use crate::log::writer::{RollStep, RolledSegment, WriterGuard};
-use crate::segment::Segment;
+use crate::log::writer::{Roll, RollStep, RolledSegment, WriterGuard};
+use crate::segment::{Segment, path_of, sync_if_exists};
 use crate::types::Offset;
 
 impl Flusher {
@@ -43,7 +44,7 @@ impl Flusher {
         if !writer.sync_state().roll_awaits_flush() {
             return Ok(());
         }
-        let finished = writer.finish_active().map_err(|e| self.record_failure(e));
+        let finished = writer.finish_for_roll().map_err(|e| self.record_failure(e));
         drop(writer);
         let synced = finished.and_then(|()| flush.sync_for_roll());
         let durable_end = synced.as_ref().ok().copied();
@@ -61,7 +62,7 @@ impl Flusher {
         if ends.len() >= limit
             && let Some(&oldest) = ends.first()
         {
-            flush.sync_rolled(oldest)?;
+            flush.sync_rolled_for_flush(oldest)?;
         }
         Ok(())
     }
@@ -80,7 +81,17 @@ impl Flusher {
         for end in self.unsynced_ends() {
             let flush = self.lock();
             self.local.check_open()?;
-            flush.sync_rolled(end)?;
+            flush.sync_rolled_for_flush(end)?;
+        }
+        Ok(())
+    }
+
+    /// Completes the rolls whose records are synced.
+    pub(crate) fn complete_rolls(&self) -> Result<()> {
+        let flush = self.lock();
+        // The close completes them itself.
+        if self.local.check_open().is_ok() {
+            flush.sync_rolled(Offset::ZERO)?;
         }
         Ok(())
     }
@@ -89,7 +100,7 @@ impl Flusher {
     fn unsynced_ends(&self) -> Vec<Offset> {
         let mut writer = self.writer.lock();
         let unsynced = writer.sync_state().unsynced();
-        unsynced.iter().map(|rolled| rolled.end).collect()
+        unsynced.iter().map(|rolled| rolled.roll.end).collect()
     }
 }
 
@@ -135,38 +146,116 @@ impl<'a> FlushGuard<'a> {
         Ok(())
     }
 
-    /// Syncs the rolled segments that end at or before `upto`. Returns with the append lock held, so that no other thread can roll
-    /// before the caller has acted.
-    pub(crate) fn sync_rolled(&self, upto: Offset) -> Result<WriterGuard<'a>> {
-        loop {
-            let mut writer = self.flusher.writer.lock();
-            let unsynced = writer.sync_state().unsynced().iter();
-            let due: Vec<_> = unsynced
-                .take_while(|rolled| rolled.end <= upto)
-                .cloned()
-                .collect();
-            let Some(end) = due.last().map(|last| last.end) else {
-                return Ok(writer);
-            };
-            drop(writer);
-            self.local.check_has_dir()?;
-            self.sync_segments(&due, end)
-                .map_err(|e| self.record_failure(e))?;
-            self.writer.lock().sync_state().oldest_synced(due.len());
-            self.raise_recovery_point(end);
+    /// Makes the segment at `base` fit to be the first one, before those below it are deleted. Power loss must keep its name, which may be
+    /// the only record of the log end offset, and some of its records, so that a log which has had durable records never ends up empty.
+    pub(crate) fn sync_first_segment(&self, base: Offset) -> Result<()> {
+        self.sync_dir_entries()?;
+        let segments = self.published.segments();
+        let mut upto = base.next();
+        match segments.from_floor(base) {
+            // The segment that has rolled last is left to the background sync, which runs beside the appends.
+            [_, .., last_rolled, _] if self.local.deletes_at_rolls() => {
+                upto = last_rolled.base_offset();
+            }
+            [_, .., active] => upto = active.base_offset(),
+            _ if self.published.end_offset() > base && self.published.durable_offset() <= base => {
+                self.sync_properties()?;
+                let end = self.sync_active(sync_records)?;
+                let _writer = self.sync_rolled_for_flush(end)?;
+                self.raise_recovery_point(end);
+            }
+            _ => {}
+        }
+        self.sync_rolled_for_flush(upto).map(drop)
+    }
+
+    /// Makes the rolled records below `upto` durable. Only a log that deletes at its rolls leaves them incomplete.
+    pub(super) fn sync_rolled_for_flush(&self, upto: Offset) -> Result<WriterGuard<'a>> {
+        if self.local.deletes_at_rolls() {
+            self.sync_rolled_records(upto)
+        } else {
+            self.sync_rolled(upto)
         }
     }
 
-    /// Syncs these segments with their snapshots and directory entries, and then advances the roll marker to `end`.
-    fn sync_segments(&self, due: &[RolledSegment], end: Offset) -> Result<()> {
+    /// As [`Self::sync_rolled_records`], and completes all rolls whose records are synced.
+    pub(crate) fn sync_rolled(&self, upto: Offset) -> Result<WriterGuard<'a>> {
+        loop {
+            let mut writer = self.sync_rolled_records(upto)?;
+            let incomplete = Vec::from(writer.sync_state().incomplete().clone());
+            let Some(end) = incomplete.last().map(|last| last.end) else {
+                return Ok(writer);
+            };
+            let needs_names = writer.sync_state().has_unsynced_name_below(end.next());
+            drop(writer);
+            self.local.check_has_dir()?;
+            self.complete(&incomplete, end, needs_names)
+                .map_err(|e| self.record_failure(e))?;
+            self.writer.lock().rolls_completed(incomplete.len());
+        }
+    }
+
+    /// Syncs the records of the rolled segments that end at or before `upto`, and the names of those that start below it. Returns with the
+    /// append lock held, so that no other thread can roll before the caller has acted.
+    fn sync_rolled_records(&self, upto: Offset) -> Result<WriterGuard<'a>> {
+        loop {
+            let mut writer = self.flusher.writer.lock();
+            let needs_names = writer.sync_state().has_unsynced_name_below(upto);
+            let unsynced = writer.sync_state().unsynced().iter();
+            let due: Vec<_> = unsynced
+                .take_while(|rolled| rolled.roll.end <= upto)
+                .cloned()
+                .collect();
+            if due.is_empty() && !needs_names {
+                return Ok(writer);
+            }
+            drop(writer);
+            self.local.check_has_dir()?;
+            self.sync_segments(&due, needs_names)
+                .map_err(|e| self.record_failure(e))?;
+            self.writer.lock().sync_state().oldest_synced(due.len());
+            if let Some(last) = due.last() {
+                self.raise_recovery_point(last.roll.end);
+            }
+        }
+    }
+
+    fn sync_segments(&self, due: &[RolledSegment], needs_names: bool) -> Result<()> {
         for rolled in due {
             let monitor = self.local.shared().monitor();
-            monitor.time_flush(|| rolled.segment.sync_all())?;
+            monitor.time_flush(|| sync_records(&rolled.segment))?;
             if let Some(snapshot) = &rolled.snapshot {
                 snapshot.sync()?;
             }
         }
+        if needs_names {
+            self.sync_dir()?;
+        }
+        Ok(())
+    }
+
+    /// Syncs the partition directory, and with it the names of the segments that deferred rolls have created.
+    pub(crate) fn sync_dir(&self) -> Result<()> {
+        let base = self.writer.lock().active().base_offset();
         self.local.sync_dir()?;
+        self.writer.lock().sync_state().names_synced(base);
+        Ok(())
+    }
+
+    /// Syncs the indexes and snapshots of these rolls, and then advances the roll marker to `end`. A deleted segment has no files left.
+    fn complete(&self, rolls: &[Roll], end: Offset, needs_names: bool) -> Result<()> {
+        let (fs, dir) = (self.local.fs(), self.local.dir());
+        for roll in rolls {
+            for kind in [OffsetIndex, TimeIndex, TxnIndex] {
+                sync_if_exists(fs, &path_of(&dir, roll.base, kind))?;
+            }
+            if !roll.has_synced_snapshot {
+                sync_if_exists(fs, &path_of(&dir, roll.end, Snapshot))?;
+            }
+        }
+        if needs_names {
+            self.sync_dir()?;
+        }
         match marker_file::write(self.local.fs(), &self.local.dir(), end, OpenMode::ReadWrite) {
             // The marker file has disappeared. The segments are durable nevertheless, and the next deferred roll creates it again.
             Err(e) if e.is_not_found() => self.writer.lock().sync_state().marker_lost(),

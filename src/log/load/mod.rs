@@ -272,7 +272,7 @@ fn load_with_restarts(source: Source<'_>) -> Result<Loaded> {
 fn split_segment(source: Source<'_>, base: Offset, notes: &mut LoadNotes) -> Result<()> {
     let (fs, dir) = (source.fs, source.dir);
     // The segment is removed from the manifest, because its first part is shorter than the size that may be stored there.
-    manifest_file::unlist(&**fs, dir, &|listed| listed == base, Offset::MAX, true)?;
+    manifest_file::unlist(&**fs, dir, base, true)?;
     let parts = split::split(fs, dir, base, segment_options(&source.options.config))?;
     let parts: Vec<String> = parts.iter().map(ToString::to_string).collect();
     let text = format!(
@@ -326,16 +326,19 @@ fn load_once(source: Source<'_>) -> LoadResult<Loaded> {
     };
     // A malformed checkpoint gives the log start offset 0. Any other value has not come from it.
     let has_lost_start = source.has_lost_log_starts && source.options.log_start == Offset::ZERO;
-    let options = &LoadOptions {
-        log_start: losses::log_start(source, &manifest)?,
-        ..source.options.clone()
-    };
+    let mut files = segment_files(&entries);
+    let mut options = source.options.clone();
+    options.log_start = losses::log_start(source, &manifest)?;
+    // An interrupted deletion can leave gaps before the segment that it has made the first one. Recovery must not take them for losses.
+    if files.contains(&SegmentFile::live(manifest.log_start, SegmentFileKind::Log)) {
+        options.recovery_point = options.recovery_point.max(manifest.log_start);
+    }
+    let options = &options;
     let source = Source { options, ..source };
     if options.shutdown == Shutdown::Unclean {
         // A killed owner may have been changing `klog.properties`, the log's stored configuration. This makes that change durable.
         super::properties::PropertiesFile::finish_change(&**fs, dir, &entries)?;
     }
-    let mut files = segment_files(&entries);
     let evidence = losses::evidence_of_losses(source, has_manifest_file);
     // The log maintains a manifest if it was checked for lost segments, and loading may change its files.
     let has_manifest = evidence.is_some() && source.rules.custody.is_owner();
@@ -681,8 +684,7 @@ impl Loader<'_> {
             return Ok(());
         }
         // The manifest is not known to be synced, so it is written even if it does not list the segment.
-        let is_deleted = |listed| listed == base;
-        manifest_file::unlist(&**self.fs, self.dir, &is_deleted, Offset::MAX, false)
+        manifest_file::unlist(&**self.fs, self.dir, base, false)
     }
 
     /// Returns an empty producer state. The directory is listed only if its snapshots are not known yet.
@@ -729,10 +731,17 @@ impl Loader<'_> {
             self.notes.note(FindingKind::Repaired, text);
             *self.epochs.cache_mut() = rebuilt;
         }
-        let epochs = self.epochs.cache_mut();
-        let _ = epochs.truncate_from_end(end);
-        // Like Kafka, this uses the checkpointed log start offset, not the first base offset (tests/spec/log.md 8.9).
-        let _ = epochs.truncate_from_start(self.options.log_start);
+        if self.options.config.rules.follows_kafka {
+            let epochs = self.epochs.cache_mut();
+            let _ = epochs.truncate_from_end(end);
+            // Like Kafka, this uses the checkpointed log start offset, not the first base offset (tests/spec/log.md 8.9).
+            let _ = epochs.truncate_from_start(self.options.log_start);
+        } else {
+            if !self.epochs.raise_first(log_start) {
+                let _ = self.epochs.cache_mut().truncate_from_start(log_start);
+            }
+            let _ = self.epochs.cache_mut().truncate_from_end(end);
+        }
         self.epochs.store()?;
 
         let mut producers =

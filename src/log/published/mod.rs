@@ -72,6 +72,8 @@ pub(crate) struct Published {
     /// The highest recovery point that may be checkpointed during a truncation. A truncation can leave offsets without records before the
     /// log end. Until the writer history records that gap, a recovery point beyond the last batch would look like lost records.
     truncation_limit: AtomicI64,
+    /// The highest recovery point that may be checkpointed while a deferred roll is incomplete (`writer/sync_state.rs`).
+    roll_limit: AtomicI64,
     /// Whether the application sets the high watermark. Otherwise it follows the log end offset, because klog is the only replica.
     is_watermark_manual: AtomicBool,
     /// The checkpointed high watermark. It is kept from loading until the application chooses whether the high watermark is manual.
@@ -109,6 +111,7 @@ impl Published {
             recovered_below: AtomicI64::new(loaded.recovered_below.0),
             checkpoint_limit: AtomicI64::new(options.recovery_point.0),
             truncation_limit: AtomicI64::new(Offset::MAX.0),
+            roll_limit: AtomicI64::new(Offset::MAX.0),
             is_watermark_manual: AtomicBool::new(
                 options.high_watermark != HighWatermark::FollowsEnd,
             ),
@@ -250,9 +253,10 @@ impl Published {
     /// Returns the recovery point to write to the checkpoint file.
     pub(super) fn stored_recovery_point(&self) -> Offset {
         let recovered_below = Offset(self.recovered_below.load(SeqCst));
-        // The limit is read last. A truncation sets it before it moves the recovery point.
+        // The limits are read last. A truncation or a roll sets its limit before the recovery point moves.
         let point = self.recovery_point().max(recovered_below);
         let point = point.min(Offset(self.truncation_limit.load(SeqCst)));
+        let point = point.min(Offset(self.roll_limit.load(SeqCst)));
         if self.local.has_spilled_files() {
             return point.min(Offset(self.checkpoint_limit.load(SeqCst)));
         }
@@ -262,6 +266,15 @@ impl Published {
     /// Caps [`Self::stored_recovery_point`] at `limit` during a truncation. `Offset::MAX` removes the cap.
     pub(super) fn limit_for_truncation(&self, limit: Offset) {
         self.truncation_limit.store(limit.0, SeqCst);
+    }
+
+    /// As [`Self::limit_for_truncation`], while a deferred roll is incomplete.
+    pub(super) fn limit_for_rolls(&self, limit: Offset) {
+        self.roll_limit.store(limit.0, SeqCst);
+    }
+
+    pub(super) fn has_incomplete_rolls(&self) -> bool {
+        self.roll_limit.load(SeqCst) < Offset::MAX.0
     }
 
     /// Keeps [`Self::stored_recovery_point`] from rising above its current value while files are spilled.
@@ -406,6 +419,7 @@ impl Truncation<'_> {
     pub(super) fn move_to(&self, copy: &Published) {
         self.0.segments.store(copy.segments());
         self.0.local.move_to(&copy.local);
+        self.0.limit_for_rolls(Offset(copy.roll_limit.load(SeqCst)));
         self.0.recovery_point.store(copy.recovery_point().0, SeqCst);
         self.0
             .recovered_below

@@ -154,7 +154,10 @@ impl Listing {
         if gone.is_empty() {
             return Ok(false);
         }
-        let manifest = manifest_file::read(fs, dir)?;
+        let mut manifest = manifest_file::read(fs, dir)?;
+        if let Some(&first) = now.logs.keys().next() {
+            manifest.catch_up(first);
+        }
         let is_known = |base: &Offset| {
             manifest.segments.contains_key(base)
                 || manifest.lost.iter().any(|lost| lost.offsets.contains(base))

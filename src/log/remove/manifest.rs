@@ -4,6 +4,9 @@
 //! So a segment is *unlisted* (removed from the list) durably before it is deleted, and is added only once it has a flushed record.
 //! Its size is added once it is closed and flushed, so it is also unlisted before it is truncated or replaced.
 //!
+//! A log that deletes a segment at every roll would pay two more syncs for each. So its manifest says once that it *may lag*, until the
+//! close. Its oldest listed segments may then be missing.
+//!
 //! Adding a segment late does little harm: if it is lost in the meantime, the loss merely goes unnoticed. So a background task adds
 //! segments, without a sync.
 
@@ -104,26 +107,51 @@ impl Remover {
         is_deleted: &dyn Fn(Offset) -> bool,
         start_max: Offset,
     ) -> Result<Unlisted<'_>> {
+        let change = |manifest: &mut Manifest| {
+            manifest.segments.retain(|base, _| !is_deleted(*base));
+            manifest.log_start = manifest.log_start.min(start_max);
+        };
+        Ok(self.update_manifest(&change)?.0)
+    }
+
+    /// As [`Self::unlist`], for the segments below `start`. With `stores_start`, the manifest also gets that log start offset. Returns
+    /// whether it has it now, which takes space and a log that maintains the file.
+    pub(super) fn unlist_oldest(
+        &self,
+        start: Offset,
+        stores_start: bool,
+    ) -> Result<(Unlisted<'_>, bool)> {
+        let may_lag = self.local.deletes_at_rolls();
+        let change = |manifest: &mut Manifest| {
+            // An empty list cannot lag, and a new file would take some of the space that the deletion is meant to free.
+            manifest.may_lag |= may_lag && !manifest.segments.is_empty();
+            if stores_start {
+                manifest.log_start = manifest.log_start.max(start);
+            }
+            if stores_start || !may_lag {
+                manifest.segments = manifest.segments.split_off(&start);
+            }
+        };
+        let (unlisted, stored) = self.update_manifest(&change)?;
+        Ok((unlisted, stores_start && stored.log_start >= start))
+    }
+
+    /// Durably applies `change` before a deletion. Returns the guard of that deletion, and the stored manifest.
+    fn update_manifest(&self, change: &dyn Fn(&mut Manifest)) -> Result<(Unlisted<'_>, Manifest)> {
         self.manifest().deletions.fetch_add(1, SeqCst);
         let unlisted = Unlisted(self.manifest());
-        if self.keeps_manifest() {
-            let _frozen = self.freeze_manifest();
-            self.local.check_changeable()?;
-            self.local.health().check()?;
-            // If the file is known to be durable and lists none of the segments, `manifest_file::unlist` skips the write. The flag is
-            // cleared during the update, so that it stays false after a failure.
-            let is_synced = self.manifest().is_synced.swap(false, SeqCst);
-            manifest_file::unlist(
-                self.local.fs(),
-                &self.local.dir(),
-                is_deleted,
-                start_max,
-                is_synced,
-            )
-            .map_err(|e| self.local.record_error(e))?;
-            self.manifest().is_synced.store(true, SeqCst);
+        if !self.keeps_manifest() {
+            return Ok((unlisted, Manifest::default()));
         }
-        Ok(unlisted)
+        let _frozen = self.freeze_manifest();
+        self.local.check_changeable()?;
+        self.local.health().check()?;
+        // The flag is cleared during the update, so that it stays false after a failure.
+        let is_synced = self.manifest().is_synced.swap(false, SeqCst);
+        let stored = manifest_file::update(self.local.fs(), &self.local.dir(), change, is_synced)
+            .map_err(|e| self.local.record_error(e))?;
+        self.manifest().is_synced.store(true, SeqCst);
+        Ok((unlisted, stored))
     }
 
     /// Adds the new segments to the manifest. After a failure, or while a deletion or a move is running, the next call tries again.
@@ -170,20 +198,24 @@ impl Remover {
         if list.first().is_some_and(|s| s.base_offset() < start) {
             current.log_start = start;
         }
-        if matches!(self.add_to_manifest(current), Ok(true)) {
+        if matches!(self.add_to_manifest(current, is_closing), Ok(true)) {
             *listed_to = last_flushed;
         }
     }
 
     /// Adds the `current` segments and log start offset to the file. Returns false, and adds none, if a new file would take space that the
     /// directory has reserved.
-    fn add_to_manifest(&self, current: Manifest) -> Result<bool> {
+    fn add_to_manifest(&self, current: Manifest, is_closing: bool) -> Result<bool> {
         self.local.check_has_dir()?;
         let fs = self.local.fs();
         let dir = self.local.dir();
         let health = self.local.health();
         let stored = manifest_file::read(fs, &dir)?;
         let mut manifest = stored.clone();
+        if let Some(&first) = current.segments.keys().next() {
+            manifest.catch_up(first);
+            manifest.may_lag &= !is_closing;
+        }
         manifest.segments.extend(current.segments);
         manifest.log_start = manifest.log_start.max(current.log_start);
         // If there is nothing to add, only keep the modification time recent (see `FILE_AGE_MS_MAX`).

@@ -1,6 +1,6 @@
-//! Everything that removes records from a log: retention, truncation, the cleaner's swap, and deletion on a full disk.
+//! Everything that removes records from a log: retention, truncation and the cleaner's swap.
 //!
-//! A deleted segment is first *retired*: its files are renamed to `.deleted`. They are removed after `file.delete.delay.ms`, or at the next
+//! Unless its space is needed at once, a deleted segment is first *retired*: its files are renamed to `.deleted`. They are removed after `file.delete.delay.ms`, or at the next
 //! startup. Readers keep them open meanwhile.
 //!
 //! Before a segment is deleted or changed, it is *unlisted*: removed from the manifest, so that startup does not report it as lost. A
@@ -8,12 +8,15 @@
 //!
 //! Implements tests/spec/log.md 11.5 and tests/spec/manager.md 5.9.
 
+mod delete;
 mod full_disk;
 mod manifest;
+mod old_verdict;
 mod replace;
 mod resume;
 mod retention;
 mod truncate;
+mod verdict;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -30,8 +33,11 @@ use crate::io::sync::Mutex;
 use crate::segment::Segment;
 use crate::types::{Offset, TimestampMs};
 
+pub use delete::Deleted;
+pub(crate) use delete::Removal;
 pub use replace::TruncationCount;
-pub use retention::{Deleted, Expired, RetentionInput, SegmentAge, expired_segments};
+pub(crate) use verdict::Holder;
+pub use verdict::RetentionVerdict;
 
 /// Deletes segments, and keeps the queue of `.deleted` files that await removal.
 #[derive(Debug)]
@@ -76,34 +82,12 @@ impl Remover {
     /// that had rolled before the call are durable. Otherwise power loss could remove the newer, unsynced segments after the older, flushed
     /// ones have been deleted.
     fn lock_for_deletion(&self, upto: Offset) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
-        self.lock_after_syncs(upto, || self.published.end_offset())
-    }
-
-    /// As [`Self::lock_for_deletion`], for deleting the oldest segments.
-    ///
-    /// Under the rule `retains_on_roll`, retention runs right after each roll. The segment that has rolled last may then stay unsynced like
-    /// the active one, unless it is deleted. Otherwise the writer would wait for the disk after every segment.
-    fn lock_for_retention(&self, upto: Offset) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
-        self.lock_after_syncs(upto, || match self.published.segments().as_slice() {
-            [.., rolled_last, _active] if self.local.config().rules.retains_on_roll => {
-                rolled_last.base_offset()
-            }
-            _ => self.published.end_offset(),
-        })
-    }
-
-    /// Takes both locks once the rolled segments are durable up to `upto` and up to `required_end()`, which is called under the flush lock.
-    fn lock_after_syncs(
-        &self,
-        upto: Offset,
-        required_end: impl FnOnce() -> Offset,
-    ) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
         let flush = self.lock_and_resume()?;
         self.local.check_open()?;
         // Without this sync, power loss could remove a new log but keep its checkpointed log start offset, which would hide the first
         // records of a re-created log.
         flush.sync_dir_if_new_or_inherited()?;
-        let mut writer = flush.sync_rolled(required_end())?;
+        let mut writer = flush.sync_rolled(self.published.end_offset())?;
         // More segments may have rolled during those syncs. Of these, only the ones that end at or below `upto` must be durable too.
         if upto <= writer.end() && !writer.sync_state().unsynced().is_empty() {
             drop(writer);
@@ -159,19 +143,13 @@ impl Remover {
         removals.schedule(self.local.partition(), due);
     }
 
-    /// Publishes the event for deleted segments and returns their totals.
-    fn report_deleted(&self, segments: &[Arc<Segment>]) -> Deleted {
-        let bytes = segments.iter().map(|segment| segment.size_bytes()).sum();
+    fn report_deleted(&self, deleted: Deleted) {
         self.local.emit(EventKind::SegmentsDeleted, |event| Event {
             offset: Some(self.published.start_offset()),
-            count: Some(segments.len() as u64),
-            bytes: Some(bytes),
+            count: Some(deleted.segments as u64),
+            bytes: Some(deleted.bytes),
             ..event
         });
-        Deleted {
-            segments: segments.len(),
-            bytes,
-        }
     }
 
     /// Removes the files that are due at `now`, and returns when the next ones are due. Files that cannot be removed stay queued.

@@ -1,121 +1,106 @@
-//! Retention: which segments have expired, and their deletion. Implements tests/spec/log.md 10, tests/spec/manager.md 5 and
-//! tests/spec/state.md 6.10, 7.6, 8.5.
-//!
-//! Deletion has two steps, so that the manager can write the checkpoint in between (docs/reference/compatibility.md D32):
-//! [`Remover::begin_retention`] raises the log start offset, and [`Remover::delete_below_start`] deletes the segments.
+//! Gathers the facts for the verdict of retention (`verdict.rs`), and reads only those that it depends on.
 
 use std::sync::Arc;
 
-use super::{Remover, WriterGuard};
+use super::Remover;
+use super::verdict::{Holder, LogFacts, RetentionVerdict, SegmentFacts, retention_verdict};
 use crate::config::{LogConfig, OnFull};
-use crate::error::{ErrorKind, Result};
+use crate::error::Result;
 use crate::log::segments::with_limits;
 use crate::segment::Segment;
 use crate::types::{Offset, TimestampMs};
 
-/// An active segment that all consumer groups have read is deleted only from this size on. A smaller one is not worth the roll.
-const CONSUMED_ACTIVE_BYTES_MIN: u64 = 1 << 20;
-
 /// A timestamp must be at least this far ahead of the clock to be blamed on a wrong clock. A nearer one soon expires normally.
 const CLOCK_ERROR_MS_MIN: i64 = 3_600_000;
 
-/// The facts about a segment that retention needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SegmentAge {
-    /// Its base offset.
-    pub base: Offset,
-    /// The base offset of the next segment; for the last one, the log end offset.
-    pub upper: Offset,
-    /// Bytes of its `.log`.
-    pub size_bytes: u64,
-    /// Its largest timestamp, or its file's time if it has none.
-    pub largest_timestamp: TimestampMs,
-}
-
-/// The limits of retention.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RetentionInput {
-    /// The log start offset.
-    pub log_start: Offset,
-    /// No record at or above this offset is deleted.
-    pub high_watermark: Offset,
-    /// `retention.bytes`, if the cleanup policy includes `delete`.
-    pub bytes_max: Option<u64>,
-    /// `retention.ms`, if the cleanup policy includes `delete`.
-    pub age_max_ms: Option<i64>,
-    /// The wall time.
-    pub now: TimestampMs,
-}
-
-impl RetentionInput {
-    /// The limits of a configuration. Without `delete` in its policy, only segments below the log start offset expire.
-    #[must_use]
-    pub fn of(
+impl Remover {
+    /// Returns what retention may delete under `config`. The two closures return the [`LogFacts`] of their names.
+    pub(crate) fn retention_verdict(
+        &self,
         config: &LogConfig,
-        log_start: Offset,
-        high_watermark: Offset,
-        now: TimestampMs,
-    ) -> Self {
-        let mut input = Self {
+        first_unconsumed: impl Fn() -> Offset,
+        first_dead_job: impl Fn() -> Offset,
+    ) -> Result<RetentionVerdict> {
+        self.local.check_open()?;
+        // This is read before the list. Otherwise it could cover a segment that has rolled meanwhile, and that nothing has judged.
+        let end = self.published.end_offset();
+        let list = self.published.segments();
+        let mut segments = Vec::with_capacity(list.len());
+        for (segment, end) in with_limits(list.as_slice(), end) {
+            segments.push(SegmentFacts {
+                end,
+                bytes: segment.size_bytes(),
+                time: None,
+            });
+        }
+        let mut facts = self.cheap_facts(config);
+        // Nothing expires if the log uses tiered storage, or if its stored settings cannot be read.
+        if config.forbids_deletion().is_some() {
+            return Ok(retention_verdict(&[], &facts));
+        }
+        // A position can cost a sync, so it is read only once a limit has stopped at the assumed one.
+        let mut verdict = retention_verdict(&segments, &facts);
+        let has_read_position = verdict.is_held_by(Holder::Group);
+        if has_read_position {
+            facts.first_unconsumed = first_unconsumed();
+            verdict = retention_verdict(&segments, &facts);
+        }
+        let Some(age_max_ms) = facts.age_max_ms else {
+            return Ok(verdict);
+        };
+        // Reading a segment's timestamp opens its indexes, so those that the other limits delete are left out.
+        let kept = &list.as_slice()[verdict.segments..];
+        let ages = &mut segments[verdict.segments..];
+        read_ages(ages, kept, config, facts.now, age_max_ms)?;
+        match retention_verdict(&segments, &facts).by_age.held_by {
+            Some(Holder::Group) if !has_read_position => {
+                facts.first_unconsumed = first_unconsumed()
+            }
+            Some(Holder::DeadJob) => facts.first_dead_job = first_dead_job(),
+            _ => {}
+        }
+        Ok(retention_verdict(&segments, &facts))
+    }
+
+    /// The facts that need no I/O. They assume that groups and dead jobs hold all records.
+    fn cheap_facts(&self, config: &LogConfig) -> LogFacts {
+        let rules = config.rules;
+        let log_start = self.published.start_offset();
+        let (_, watermarks) = self.published.ends();
+        let has_groups = !config.retention_groups.is_empty();
+        let group = has_groups.then_some(Holder::Group);
+        let mut facts = LogFacts {
             log_start,
-            high_watermark,
+            high_watermark: watermarks.high_watermark,
+            first_unstable: watermarks.last_stable_offset(),
+            first_unconsumed: if has_groups { log_start } else { Offset::MAX },
+            first_dead_job: log_start,
+            now: self.local.clock().now(),
+            deletes_emptied_active: true,
+            deletes_consumed: rules.deletes_when_consumed && has_groups,
             bytes_max: None,
+            size_yields_to: None,
             age_max_ms: None,
-            now,
+            age_yields_to: group,
         };
         if config.cleanup_policy.delete {
-            input.bytes_max = config.retention_bytes;
-            input.age_max_ms = config.retention_ms;
+            facts.bytes_max = config.retention_bytes;
+            facts.age_max_ms = config.retention_ms;
         }
-        input
-    }
-}
-
-/// Counts the oldest segments that expire: first those below the log start offset, then by size, then by age (tests/spec/manager.md 5.3).
-/// A segment that stays protects all later ones.
-#[must_use]
-pub fn expired_segments(segments: &[SegmentAge], input: &RetentionInput) -> usize {
-    let is_last = |i: usize| i + 1 == segments.len();
-    let mut count = expired_prefix(segments, 0, input, |i, segment| {
-        // The log start offset alone never expires the active segment.
-        !is_last(i) && segment.upper <= input.log_start
-    });
-    if let Some(bytes_max) = input.bytes_max {
-        let total: u64 = segments.iter().skip(count).map(|s| s.size_bytes).sum();
-        // As in Kafka, a segment expires by size only if the log still has at least `bytes_max` without it.
-        let mut excess = total.checked_sub(bytes_max);
-        count = expired_prefix(segments, count, input, |_, segment| {
-            excess = excess.and_then(|excess| excess.checked_sub(segment.size_bytes));
-            excess.is_some()
-        });
-    }
-    if let Some(age_max_ms) = input.age_max_ms {
-        count = expired_prefix(segments, count, input, |_, segment| {
-            input.now.0.wrapping_sub(segment.largest_timestamp.0) > age_max_ms
-        });
-    }
-    count
-}
-
-/// Given that the first `from` segments have expired, adds the following ones as long as `predicate` holds, and returns the new count
-/// (tests/spec/log.md 10.3). An empty last segment never expires.
-fn expired_prefix(
-    segments: &[SegmentAge],
-    from: usize,
-    input: &RetentionInput,
-    mut predicate: impl FnMut(usize, &SegmentAge) -> bool,
-) -> usize {
-    let mut count = from;
-    while let Some(segment) = segments.get(count) {
-        let is_empty_last = count + 1 == segments.len() && segment.size_bytes == 0;
-        // The conditions are evaluated in Kafka's order. That matters because the size predicate has a side effect: each call subtracts the
-        // segment from the excess bytes.
-        if segment.upper > input.high_watermark || !predicate(count, segment) || is_empty_last {
-            break;
+        if config.on_full == Some(OnFull::Refuse) {
+            facts.size_yields_to = group.or(Some(Holder::Refusal));
+        } else if rules.keeps_unconsumed {
+            facts.size_yields_to = group;
         }
-        count += 1;
+        if rules.has_strict_max_age {
+            facts.age_yields_to = Some(Holder::DeadJob);
+        }
+        if rules.follows_kafka {
+            facts.first_unstable = Offset::MAX;
+            facts.deletes_emptied_active = self.local.health().is_full();
+        }
+        facts
     }
-    count
 }
 
 /// Reads the largest timestamps into `ages`, up to the first segment that has not expired.
@@ -132,8 +117,8 @@ fn expired_prefix(
 /// future-dated. A sender with a fast clock may put one into every segment, so such a segment also expires by the time of its last write.
 /// No record is younger than that.
 fn read_ages(
-    ages: &mut [SegmentAge],
-    segments: &[&Arc<Segment>],
+    ages: &mut [SegmentFacts],
+    segments: &[Arc<Segment>],
     config: &LogConfig,
     now: TimestampMs,
     age_max_ms: i64,
@@ -158,7 +143,7 @@ fn read_ages(
             time = time.min(segment.modified()?);
         }
         let future_after_ms = if is_distrusted { now.0 } else { latest_ms };
-        ages[index].largest_timestamp = time;
+        ages[index].time = Some(time);
         if !config.rules.follows_kafka && time.0 > future_after_ms {
             future_dated.push(index);
             unmatched_bytes += segment.size_bytes();
@@ -172,400 +157,10 @@ fn read_ages(
             if unmatched_bytes == 0 {
                 // There is enough evidence, so the future-dated segments get this expired timestamp.
                 for earlier in future_dated.drain(..) {
-                    ages[earlier].largest_timestamp = time;
+                    ages[earlier].time = Some(time);
                 }
             }
         }
     }
     Ok(())
-}
-
-/// The segments that retention would delete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Expired {
-    /// How many segments.
-    pub segments: usize,
-    /// Their bytes.
-    pub bytes: u64,
-    /// The log start offset afterwards.
-    pub log_start: Offset,
-    /// Whether they include the active segment.
-    is_all: bool,
-    /// The log's truncation counter. After a truncation the offsets may belong to other records.
-    truncations: u64,
-}
-
-/// The totals of a deletion.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Deleted {
-    /// How many segments.
-    pub segments: usize,
-    /// Their bytes.
-    pub bytes: u64,
-}
-
-impl Remover {
-    /// Finds the segments that have expired under `config`.
-    ///
-    /// Consumer groups can keep records from expiring. The two closures return offsets that are costly to find, so they are called only
-    /// when needed:
-    /// - `first_unconsumed()` is the committed offset of the slowest group in `klog.retention.groups`. The records from there on do not
-    ///   expire by age. With `klog.on.full=refuse`, they do not expire by size either.
-    /// - With the rule `has_strict_max_age`, age deletes unconsumed records too, but none from `first_dead_job()` on. A *dead job* is a
-    ///   record of a work queue that has failed permanently. It must stay until it has been copied to the dead-letter queue.
-    pub(crate) fn expired(
-        &self,
-        config: &LogConfig,
-        first_unconsumed: impl Fn() -> Offset,
-        first_dead_job: impl Fn() -> Offset,
-    ) -> Result<Expired> {
-        self.local.check_open()?;
-        let truncations = self.published.truncations();
-        let (end, watermarks) = self.published.ends();
-        let list = self.published.segments();
-        let segments: Vec<&Arc<Segment>> = list.iter().collect();
-        let mut ages = Vec::with_capacity(segments.len());
-        for (segment, upper) in with_limits(list.as_slice(), end.offset) {
-            ages.push(SegmentAge {
-                base: segment.base_offset(),
-                upper,
-                size_bytes: segment.size_bytes(),
-                largest_timestamp: TimestampMs::NONE,
-            });
-        }
-        let mut input = RetentionInput::of(
-            config,
-            self.published.start_offset(),
-            // The offset from which no record expires. Stopping at the last stable offset means that a transaction is never committed
-            // without its first records.
-            if config.rules.follows_kafka {
-                watermarks.high_watermark
-            } else {
-                watermarks.last_stable_offset()
-            },
-            self.local.clock().now(),
-        );
-        // With `klog.on.full=refuse`, a log that has reached its size limit rejects appends instead of deleting unconsumed records. So for
-        // this pass, raise the limit until the unconsumed segments fit. Without groups, no record counts as consumed.
-        // The rule `keeps_unconsumed` does the same for a log with groups, without rejecting appends.
-        let has_groups = !config.retention_groups.is_empty();
-        let keeps_unconsumed =
-            config.on_full == Some(OnFull::Refuse) || (config.rules.keeps_unconsumed && has_groups);
-        if keeps_unconsumed
-            && let Some(limit) = &mut input.bytes_max
-            && ages.iter().map(|age| age.size_bytes).sum::<u64>() >= *limit
-        {
-            let consumed = if has_groups {
-                first_unconsumed()
-            } else {
-                input.log_start
-            };
-            let kept = ages.iter().filter(|age| age.upper > consumed);
-            *limit = (*limit).max(kept.map(|age| age.size_bytes).sum());
-        }
-        // Reading a segment's timestamp opens its indexes. So first count what expires without regard to age, and read timestamps only for
-        // the segments after those.
-        let without_age = RetentionInput {
-            age_max_ms: None,
-            ..input
-        };
-        let mut count = expired_segments(&ages, &without_age);
-        // Under this rule, the segments that all groups have consumed expire too, whatever their age.
-        if config.rules.deletes_when_consumed && has_groups {
-            let keeps_active = ages
-                .last()
-                .is_some_and(|active| active.size_bytes < CONSUMED_ACTIVE_BYTES_MIN);
-            let candidates = &ages[..ages.len() - usize::from(keeps_active)];
-            if candidates.len() > count {
-                let unconsumed = first_unconsumed().min(input.high_watermark);
-                // Not a binary search: after a concurrent roll, the last `upper` is an older log end, below the one before it.
-                let consumed = candidates.iter().take_while(|age| age.upper <= unconsumed);
-                count = count.max(consumed.count());
-            }
-        }
-        // Nothing expires if the log uses tiered storage, or if its stored settings cannot be read.
-        if config.forbids_deletion().is_some() {
-            count = 0;
-        } else if let Some(age_max_ms) = input.age_max_ms {
-            read_ages(
-                &mut ages[count..],
-                &segments[count..],
-                config,
-                input.now,
-                age_max_ms,
-            )?;
-            let count_with_age = expired_segments(&ages, &input);
-            if count_with_age > count {
-                let kept_from = if config.rules.has_strict_max_age {
-                    first_dead_job()
-                } else {
-                    first_unconsumed()
-                };
-                // Age deletes only the segments below `kept_from`. Those that have expired for another reason stay expired.
-                count = ages
-                    .partition_point(|age| age.upper <= kept_from)
-                    .clamp(count, count_with_age);
-            }
-        }
-        let expired = ages.get(..count).unwrap_or_default();
-        debug_assert!(
-            expired.iter().all(|age| age.upper <= input.high_watermark),
-            "no record from the high watermark on expires"
-        );
-        let start = self.published.start_offset();
-        Ok(Expired {
-            segments: count,
-            bytes: expired.iter().map(|age| age.size_bytes).sum(),
-            log_start: expired.last().map_or(start, |last| last.upper.max(start)),
-            is_all: count > 0 && count == ages.len(),
-            truncations,
-        })
-    }
-
-    /// Raises the log start offset past the expired segments. If they include the active one, the log rolls first.
-    /// If the log was truncated since they were found, they are left to the next pass.
-    pub(crate) fn begin_retention(&self, expired: &Expired) -> Result<()> {
-        self.resume()?;
-        if expired.is_all {
-            // Records that are appended meanwhile are beyond `log_start`, and stay.
-            self.flusher.roll()?;
-            // Sync the new segment's directory entry now, so that the next append need not wait for that.
-            self.flusher.flush_before_append()?;
-        }
-        // The leader epoch file is trimmed in the second step, once the new log start offset is checkpointed.
-        self.raise_start(expired.log_start, Some(expired.truncations), |_| Ok(()))
-    }
-
-    /// Raises the log start offset to `before`, and removes the leader epochs below it.
-    pub(crate) fn delete_records(&self, before: Offset) -> Result<()> {
-        if before.0 < 0 {
-            let text = format!(
-                "cannot delete the records of {} before the negative offset {before}; to delete all of them, pass the log end offset \
-                 (klog_log_end_offset)",
-                self.local.partition()
-            );
-            return Err(self
-                .local
-                .error(ErrorKind::OffsetOutOfRange, text)
-                .at_offset(before));
-        }
-        self.raise_start(before, None, |writer| writer.trim_epochs(before))
-    }
-
-    /// If `start` is above the log start offset, runs `prepare`, and raises the offset if that succeeds.
-    ///
-    /// `truncations` is the log's truncation counter at the time when `start` was computed. If it has changed, `start` may refer to other
-    /// records, so the call does nothing.
-    fn raise_start(
-        &self,
-        start: Offset,
-        truncations: Option<u64>,
-        prepare: impl FnOnce(&mut WriterGuard<'_>) -> Result<()>,
-    ) -> Result<()> {
-        let (_flush, mut writer) = self.lock_for_retention(start)?;
-        if truncations.is_some_and(|seen| seen != self.published.truncations()) {
-            return Ok(());
-        }
-        let partition = self.local.partition();
-        let limit = writer.high_watermark();
-        if start > limit {
-            let text = format!(
-                "the log {partition} cannot start at {start}, above its high watermark {limit}"
-            );
-            return Err(self
-                .local
-                .error(ErrorKind::OffsetOutOfRange, text)
-                .at_offset(start));
-        }
-        if start > self.published.start_offset() {
-            // A transaction may begin below the new log start offset and continue above it. The last stable offset then depends on its
-            // first remaining batch. The search for that batch reads the log and may fail, so it comes before any change.
-            writer.search_partly_deleted(start)?;
-            prepare(&mut writer)?;
-            writer.raise_start(start);
-        }
-        Ok(())
-    }
-
-    /// Deletes the segments that are wholly below the log start offset.
-    pub(crate) fn delete_below_start(&self) -> Result<Deleted> {
-        // The manifest is updated once before the locks are taken, so that appends do not wait for its syncs, and again under the locks.
-        let start = self.published.start_offset();
-        let list = self.published.segments();
-        let first_kept = list.floor(start).map(|segment| segment.base_offset());
-        let _early = self.unlist(&|base| Some(base) < first_kept)?;
-        let (_flush, mut writer) = self.lock_for_retention(start)?;
-        // The log may have changed meanwhile.
-        let start = self.published.start_offset();
-        let list = self.published.segments();
-        let first_kept = list
-            .from_floor(start)
-            .first()
-            .map_or(start, |segment| segment.base_offset());
-        let count = list
-            .as_slice()
-            .partition_point(|segment| segment.base_offset() < first_kept);
-        let expired = &list.as_slice()[..count];
-        if expired.is_empty() {
-            return Ok(Deleted::default());
-        }
-        debug_assert!(count < list.len(), "the active segment is never deleted");
-        writer.sync_first_snapshot(first_kept)?;
-        let _unlisted = self.unlist(&|base| base < first_kept)?;
-        // `detach` opens the indexes, so that running reads can continue after the renames. It is first, so that a failure changes nothing.
-        for segment in expired {
-            segment.detach().map_err(|e| self.local.record_error(e))?;
-        }
-        writer.trim_epochs(start)?;
-        let failed = |e| self.local.record_failure("retention of", e);
-        for segment in expired {
-            self.retire_segment(&mut writer, segment).map_err(failed)?;
-        }
-        self.local.sync_dir().map_err(failed)?;
-        // This comes last, so that the segments stay in the segment list if a step above fails. The next pass then tries again, and
-        // until then the log start offset is checkpointed, which happens only while it is above the first base offset.
-        self.published.remove_segments_below(first_kept);
-        Ok(self.report_deleted(expired))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Each segment is (base offset, size in bytes, largest timestamp). `end` is the log end offset.
-    fn ages(segments: &[(i64, u64, i64)], end: i64) -> Vec<SegmentAge> {
-        (0..segments.len())
-            .map(|i| SegmentAge {
-                base: Offset(segments[i].0),
-                upper: Offset(segments.get(i + 1).map_or(end, |next| next.0)),
-                size_bytes: segments[i].1,
-                largest_timestamp: TimestampMs(segments[i].2),
-            })
-            .collect()
-    }
-
-    /// No limits, with the high watermark `hw`, at the time 10,000 ms.
-    fn input(hw: i64) -> RetentionInput {
-        RetentionInput {
-            log_start: Offset(0),
-            high_watermark: Offset(hw),
-            bytes_max: None,
-            age_max_ms: None,
-            now: TimestampMs(10_000),
-        }
-    }
-
-    #[test]
-    fn hc26_and_manager_md_5_5_retention_never_shrinks_a_log_below_retention_bytes() {
-        // The log has 486 bytes. It keeps 324 without the first segment, and 162 without the first two.
-        let segments = ages(&[(0, 162, 1), (10, 162, 1), (20, 162, 1)], 30);
-        let expired = |bytes| {
-            expired_segments(
-                &segments,
-                &RetentionInput {
-                    bytes_max: Some(bytes),
-                    ..input(30)
-                },
-            )
-        };
-        assert_eq!(
-            [486, 485, 325, 324, 163, 162, 0].map(expired),
-            [0, 0, 0, 1, 1, 2, 3]
-        );
-        assert_eq!(expired_segments(&segments, &input(30)), 0);
-    }
-
-    #[test]
-    fn manager_md_5_5_a_segment_expires_only_above_retention_ms_and_after_all_earlier_ones() {
-        // The segments are 5000, 4999 and 9999 ms old.
-        let segments = ages(&[(0, 100, 5000), (10, 100, 5001), (20, 100, 1)], 30);
-        let expired = |ms| {
-            expired_segments(
-                &segments,
-                &RetentionInput {
-                    age_max_ms: Some(ms),
-                    ..input(30)
-                },
-            )
-        };
-        assert_eq!([5000, 4999, 4998, 0].map(expired), [0, 1, 3, 3]);
-        let future = ages(&[(0, 100, 99_999), (10, 100, 1)], 20);
-        assert_eq!(
-            expired_segments(
-                &future,
-                &RetentionInput {
-                    age_max_ms: Some(0),
-                    ..input(20)
-                }
-            ),
-            0
-        );
-    }
-
-    #[test]
-    fn hc25_retention_never_deletes_beyond_the_high_watermark() {
-        let segments = ages(&[(0, 100, 1), (10, 100, 1), (20, 100, 1)], 30);
-        for (hw, expected) in [(0, 0), (9, 0), (10, 1), (29, 2), (30, 3)] {
-            let by_age = RetentionInput {
-                age_max_ms: Some(0),
-                ..input(hw)
-            };
-            let without_age = RetentionInput {
-                bytes_max: Some(0),
-                ..input(hw)
-            };
-            assert_eq!(expired_segments(&segments, &by_age), expected, "{hw}");
-            assert_eq!(expired_segments(&segments, &without_age), expected, "{hw}");
-        }
-    }
-
-    #[test]
-    fn log_md_10_4_the_log_start_offset_never_expires_the_active_segment() {
-        let segments = ages(&[(0, 100, 1), (10, 100, 1), (20, 100, 1)], 30);
-        for (start, expected) in [(9, 0), (10, 1), (15, 1), (20, 2), (30, 2)] {
-            let by_start = RetentionInput {
-                log_start: Offset(start),
-                ..input(30)
-            };
-            assert_eq!(expired_segments(&segments, &by_start), expected, "{start}");
-        }
-    }
-
-    #[test]
-    fn manager_md_5_7_an_empty_active_segment_is_never_deleted() {
-        let segments = ages(&[(0, 100, 1), (10, 0, 1)], 10);
-        let by_age = RetentionInput {
-            age_max_ms: Some(0),
-            bytes_max: Some(0),
-            ..input(10)
-        };
-        assert_eq!(expired_segments(&segments, &by_age), 1);
-        assert_eq!(expired_segments(&ages(&[(10, 0, 1)], 10), &by_age), 0);
-    }
-
-    /// The segments that remain after the size limit are judged by age.
-    #[test]
-    fn manager_md_5_3_retention_by_age_continues_after_retention_by_size() {
-        let segments = ages(
-            &[(0, 100, 9999), (10, 100, 1), (20, 100, 1), (30, 100, 9999)],
-            40,
-        );
-        let both = RetentionInput {
-            bytes_max: Some(300),
-            age_max_ms: Some(100),
-            ..input(40)
-        };
-        assert_eq!(expired_segments(&segments, &both), 3);
-        assert_eq!(
-            expired_segments(
-                &segments,
-                &RetentionInput {
-                    bytes_max: None,
-                    ..both
-                }
-            ),
-            0
-        );
-    }
 }

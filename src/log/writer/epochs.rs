@@ -72,14 +72,17 @@ impl WriterGuard<'_> {
     }
 
     /// Removes the leader epochs below `start`. The caller must store the log start offset first, or a crash would leave records
-    /// without an epoch. The directory needs no sync: if power loss restores the old file, loading trims the epochs again.
-    pub(crate) fn trim_epochs(&mut self, start: Offset) -> Result<()> {
+    /// without an epoch. Returns whether the file was replaced, which power loss may undo until the directory is synced.
+    pub(crate) fn trim_epochs(&mut self, start: Offset) -> Result<bool> {
+        if !self.local.config().rules.follows_kafka && self.state.epochs.raise_first(start) {
+            return Ok(false);
+        }
         let mut epochs = self.epochs().clone();
         if !epochs.truncate_from_start(start).is_change() {
-            return Ok(());
+            return Ok(false);
         }
         let Err(error) = self.state.epochs.store_without_dir_sync(epochs) else {
-            return Ok(());
+            return Ok(true);
         };
         let error = self.local.record_error(error);
         if self.local.health().check().is_ok() {

@@ -61,7 +61,7 @@ pub(super) use roll::RollStep;
 pub use roll::{RollInput, RollReason, should_roll};
 pub(super) use summary::SUMMARY_BYTES_MIN;
 use sync_state::{EntrySync, Snapshot};
-pub(super) use sync_state::{RolledSegment, SyncState};
+pub(super) use sync_state::{Roll, RolledSegment, SyncState};
 use unstable::PartlyDeletedTxns;
 pub(crate) use witness::Witness;
 

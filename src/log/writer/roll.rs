@@ -12,14 +12,14 @@
 //!
 //! An append defers its roll, except in these cases:
 //!
-//! - There is no marker yet, and it is not worth creating: the segment is smaller than `klog.roll.defer.min.bytes`, the append is
-//!   synced, or `flush.messages` is set.
+//! - There is no marker yet, and it is not worth creating: the segment of a log without a limit is smaller than
+//!   `klog.roll.defer.min.bytes`, the append is synced, or `flush.messages` is set.
 //! - The roll leaves an offset gap, the segment is empty, or the recovery point has already reached the new base offset.
 //! - A synchronous roll is pending, the rollback of a failed write is unsynced, or `klog.roll.max.unsynced.segments` is 0.
 
 use std::sync::Arc;
 
-use super::{RolledSegment, WriterGuard};
+use super::{Roll, RolledSegment, WriterGuard};
 use crate::config::LogConfig;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
@@ -130,7 +130,8 @@ impl WriterGuard<'_> {
         let syncs = local.shared().syncs();
         let bytes = self.active().size_bytes();
         let unsynced_max = syncs.unsynced_segments_max();
-        let worth_a_marker = !may_flush && syncs.is_worth_deferring(bytes);
+        let worth_a_marker =
+            !may_flush && syncs.is_worth_deferring(bytes, || local.deletes_at_rolls());
         // A recovery point at `base`, in memory or for the checkpoint, would claim that the old segment's indexes are durable. They are
         // not until the deferred sync. And recovery would mistake an offset gap after an unsynced segment for a lost tail.
         let may_defer = unsynced_max > 0
@@ -145,19 +146,58 @@ impl WriterGuard<'_> {
         if !self.state.sync.is_ready_to_defer(unsynced_max) {
             return Ok(RollStep::PrepareFirst);
         }
-        self.finish_active().map_err(|e| local.record_error(e))?;
+        self.finish_for_roll().map_err(|e| local.record_error(e))?;
         let segment = Arc::clone(self.active());
         self.start_segment(base)
             .map_err(|e| local.record_error(e))?;
-        // `start_segment` has written a producer snapshot at `base`. It is synced later, together with the old segment.
-        let snapshot = self.state.producers.take_unsynced();
-        self.state.sync.roll_deferred(RolledSegment {
-            segment,
+        // `start_segment` has written a producer snapshot at `base`. One that has producers is synced together with the old segment.
+        let mut snapshot = self.state.producers.take_unsynced();
+        if self.producers().is_empty() {
+            snapshot = None;
+        }
+        let roll = Roll {
+            base: segment.base_offset(),
             end: base,
+            checkpoint_limit: (segment.base_offset())
+                .max(self.published.recovery_point())
+                .max(self.published.stored_recovery_point()),
+            has_synced_snapshot: snapshot.is_some(),
+        };
+        self.state.sync.roll_deferred(RolledSegment {
+            roll,
+            segment,
             snapshot,
         });
-        syncs.request_roll_sync();
+        self.publish_checkpoint_limit();
+        syncs.request_roll_sync(self.local.partition());
         Ok(RollStep::Deferred)
+    }
+
+    /// Completes the files of the active segment before it is closed.
+    pub(crate) fn finish_for_roll(&mut self) -> Result<()> {
+        // A size limit counts on a closed segment to take no more blocks than its size needs.
+        if self.state.limits.space().allocates_ahead() {
+            self.state.active.truncate_file()?;
+        }
+        self.finish_active()
+    }
+
+    /// Records that the `count` oldest incomplete rolls are complete.
+    pub(crate) fn rolls_completed(&mut self, count: usize) {
+        self.state.sync.oldest_completed(count);
+        self.publish_checkpoint_limit();
+    }
+
+    /// Forgets the incomplete rolls of deleted segments. The one that ends at `start` stays, for its producer snapshot.
+    pub(crate) fn forget_rolls_below(&mut self, start: Offset) {
+        let incomplete = self.state.sync.incomplete();
+        let count = incomplete.partition_point(|roll| roll.end < start);
+        self.rolls_completed(count);
+    }
+
+    fn publish_checkpoint_limit(&self) {
+        let limit = self.state.sync.checkpoint_limit();
+        self.published.limit_for_rolls(limit);
     }
 
     /// Whether the last batch of the active segment ends just before `offset`. This reads the batch header, because a truncation can
@@ -177,11 +217,11 @@ impl WriterGuard<'_> {
         let bytes = self.active().size_bytes();
         let syncs = self.local.shared().syncs();
         if self.state.sync.lacks_marker()
-            && bytes >= MARKER_AT_BYTES.min(u64::from(config.roll_bytes()) / 2)
-            && syncs.is_worth_deferring(bytes)
+            && bytes >= MARKER_AT_BYTES.min(self.state.limits.roll_bytes(config) / 2)
+            && syncs.is_worth_deferring(bytes, || self.local.deletes_at_rolls())
         {
             self.state.sync.request_marker();
-            syncs.request_roll_sync();
+            syncs.request_roll_sync(self.local.partition());
         }
     }
 

@@ -10,9 +10,13 @@
 //! power loss, such a segment may lack its tail although later segments survive. The *roll marker*, a file with the base offset of the
 //! first segment that may be unsynced, lets recovery detect this and end the log there. That relies on three rules:
 //! 1. A roll is deferred only while a durable roll marker exists, and only if the roll leaves no offset gap.
-//! 2. The marker advances past a segment only once that segment is durable. It must do so before the recovery point moves past the
-//!    segment, and before compaction or retention changes it.
+//! 2. The marker advances past a segment only once that segment is durable. It must do so before a checkpoint's recovery point moves
+//!    past the segment, and before compaction changes it.
 //! 3. A synchronous roll, a truncation and a close first sync all segments and remove the marker.
+//!
+//! Once its records are synced, a deferred roll is *incomplete* until what recovery can rebuild is synced too: the indexes, an empty
+//! producer snapshot and the marker. The checkpointed recovery point waits for that, so that recovery does rebuild them. A log that deletes
+//! at its rolls completes them only before a checkpoint, and by then may have deleted the segment.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -34,6 +38,10 @@ pub(crate) struct SyncState {
     marker: Marker,
     /// The unsynced segments of deferred rolls, oldest first.
     unsynced: VecDeque<RolledSegment>,
+    /// The rolls before those, whose records are synced, oldest first.
+    incomplete: VecDeque<Roll>,
+    /// The base offset of the first segment that a deferred roll has created since the last sync of the directory.
+    first_unsynced_name: Option<Offset>,
     /// Whether a failed append was rolled back by truncating the file, and that truncation is not synced yet.
     has_unsynced_rollback: bool,
     /// The records below this offset are synced or in the journal. There are two special values:
@@ -84,13 +92,25 @@ enum Marker {
     Durable,
 }
 
-/// A segment whose roll was deferred.
+/// A deferred roll.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Roll {
+    /// The base offset of the old segment.
+    pub(crate) base: Offset,
+    /// That of the new one.
+    pub(crate) end: Offset,
+    /// A recovery point inside the old segment that is no lower than any that was checkpointed.
+    pub(super) checkpoint_limit: Offset,
+    /// Whether the producer snapshot at `end` is synced with the records.
+    pub(crate) has_synced_snapshot: bool,
+}
+
+/// A segment whose roll was deferred, and whose records are not synced yet.
 #[derive(Clone, Debug)]
 pub(crate) struct RolledSegment {
+    pub(crate) roll: Roll,
     pub(crate) segment: Arc<Segment>,
-    /// The base offset of the next segment.
-    pub(crate) end: Offset,
-    /// The producer snapshot at `end`.
+    /// The producer snapshot at the end of the segment, if it has producers.
     pub(crate) snapshot: Snapshot,
 }
 
@@ -125,6 +145,8 @@ impl SyncState {
             roll: PendingRoll::None,
             marker: Marker::Absent,
             unsynced: VecDeque::new(),
+            incomplete: VecDeque::new(),
+            first_unsynced_name: None,
             has_unsynced_rollback: false,
             journaled_below: Some(Offset::NONE),
             has_stray_snapshot: false,
@@ -143,7 +165,10 @@ impl SyncState {
     /// or the segments of deferred rolls. If one of those syncs failed, the append would fail although its records are already in the log.
     /// So they come first.
     pub(super) fn needs_flush_before_synced_append(&self) -> bool {
-        self.needs_flush_before_any_append() || self.is_new_log() || !self.unsynced.is_empty()
+        self.needs_flush_before_any_append()
+            || self.is_new_log()
+            || !self.unsynced.is_empty()
+            || self.first_unsynced_name.is_some()
     }
 
     /// Records that a failed append was truncated away, without a sync.
@@ -247,7 +272,7 @@ impl SyncState {
     /// Records a truncation. It cancels a pending roll, whose flush is now obsolete, and the journal no longer covers any record.
     pub(super) fn truncated(&mut self) {
         debug_assert!(
-            self.unsynced.is_empty(),
+            self.unsynced.is_empty() && self.incomplete.is_empty(),
             "a truncation must first sync all rolled segments"
         );
         self.journaled_below = Some(Offset::NONE);
@@ -284,6 +309,7 @@ impl SyncState {
             "a pending roll or an unsynced rollback forbids a deferred roll"
         );
         self.entries = DirEntrySync::NoSyncDue;
+        self.first_unsynced_name.get_or_insert(rolled.roll.end);
         self.unsynced.push_back(rolled);
     }
 
@@ -292,9 +318,38 @@ impl SyncState {
         &self.unsynced
     }
 
-    /// Records that the `count` oldest segments of [`Self::unsynced`] are now durable.
+    /// Records that the records of the `count` oldest segments of [`Self::unsynced`] are now durable.
     pub(crate) fn oldest_synced(&mut self, count: usize) {
-        self.unsynced.drain(..count);
+        let synced = self.unsynced.drain(..count);
+        self.incomplete.extend(synced.map(|rolled| rolled.roll));
+    }
+
+    /// Returns the rolls that have only their records synced, oldest first.
+    pub(crate) fn incomplete(&self) -> &VecDeque<Roll> {
+        &self.incomplete
+    }
+
+    pub(super) fn oldest_completed(&mut self, count: usize) {
+        self.incomplete.drain(..count);
+    }
+
+    /// The highest recovery point that a checkpoint may store.
+    pub(super) fn checkpoint_limit(&self) -> Offset {
+        let first_unsynced = self.unsynced.front().map(|rolled| &rolled.roll);
+        let first = self.incomplete.front().or(first_unsynced);
+        first.map_or(Offset::MAX, |roll| roll.checkpoint_limit)
+    }
+
+    /// Whether power loss may remove a segment that a deferred roll has started below `offset`.
+    pub(crate) fn has_unsynced_name_below(&self, offset: Offset) -> bool {
+        self.first_unsynced_name.is_some_and(|base| base < offset)
+    }
+
+    /// Records a sync of the directory that began while the segment at `base` was active. The later ones are still queued, because the
+    /// caller holds the flush lock.
+    pub(crate) fn names_synced(&mut self, base: Offset) {
+        let mut created = self.unsynced.iter().map(|rolled| rolled.roll.end);
+        self.first_unsynced_name = created.find(|created| *created > base);
     }
 
     pub(super) fn lacks_marker(&self) -> bool {
@@ -350,7 +405,7 @@ impl SyncState {
 
     pub(crate) fn marker_removed(&mut self) {
         debug_assert!(
-            self.unsynced.is_empty(),
+            self.unsynced.is_empty() && self.incomplete.is_empty(),
             "the marker must outlast all unsynced segments"
         );
         self.marker = Marker::Absent;

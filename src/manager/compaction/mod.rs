@@ -26,7 +26,7 @@ use super::groups::Groups;
 use super::limit_warnings::LimitWarnings;
 use super::on_roll::OnRoll;
 use super::registry::{Registry, contains};
-use super::retention::Retention;
+use super::retention::{Retention, Trigger};
 use super::topics::Topics;
 use super::{LowerParts, Pass, Task};
 use crate::cleaner::erase::{Erased, Eraser};
@@ -134,12 +134,7 @@ pub(super) struct Compaction {
 }
 
 impl Compaction {
-    pub(super) fn new(
-        lower: &LowerParts,
-        topics: &Arc<Topics>,
-        groups: &Arc<Groups>,
-        retention: &Arc<Retention>,
-    ) -> Self {
+    pub(super) fn new(lower: &LowerParts, topics: &Arc<Topics>, groups: &Arc<Groups>) -> Self {
         let now = lower.context.clock().monotonic();
         let first_task_ms = now
             .0
@@ -156,7 +151,7 @@ impl Compaction {
             on_roll: Arc::clone(&lower.on_roll),
             topics: Arc::clone(topics),
             groups: Arc::clone(groups),
-            retention: Arc::clone(retention),
+            retention: Arc::clone(&lower.retention),
         }
     }
 
@@ -511,22 +506,14 @@ impl Compaction {
     /// It skips a log that the program may still open with another configuration, because a cleaner thread starts before the program has
     /// opened its logs. Unlike Kafka, it includes uncleanable logs, because deleting a segment needs none of its batches.
     fn retain_compacted(&self) -> Result<()> {
-        let logs = self.registry.logs();
-        let admit = |log| self.begin_compacted_retention(log);
-        let retained = self
-            .retention
-            .retain_in_background(&logs, Pass::Apply, admit);
-        retained.map(drop)
-    }
-
-    /// Takes a log for the cleaner's retention. Returns `None` if the log must be skipped.
-    fn begin_compacted_retention<'a>(&'a self, log: &'a Log) -> Result<Option<Work<'a>>> {
-        let config = log.config();
-        let is_compacted = config.cleanup_policy.compact && config.deletion.is_managed;
-        if !is_compacted || self.on_roll.is_unopened(log) {
-            return Ok(None);
-        }
-        self.cleaning.begin(log.partition())
+        let mut logs = self.registry.logs();
+        logs.retain(|log| {
+            let config = log.config();
+            let is_compacted = config.cleanup_policy.compact && config.deletion.is_managed;
+            is_compacted && !self.on_roll.is_unopened(log)
+        });
+        let trigger = Trigger::Periodic(Pass::Apply);
+        self.retention.run_each(logs, trigger).map(drop)
     }
 }
 

@@ -140,6 +140,14 @@ impl Compaction {
         }
     }
 
+    /// At the close, warns of the logs that have grown because the program's runs are too short for the cleaner.
+    pub(in crate::manager) fn warn_of_short_run(&self, logs: &[Arc<Log>]) {
+        for log in logs {
+            let first_dirty = || self.dirs.cleaner_offset(log).unwrap_or_default();
+            self.limit_warnings.check_short_run(log, first_dirty);
+        }
+    }
+
     /// Measures the log that has waited longest, and compacts it if that is worthwhile. Returns whether it was compacted.
     pub(super) fn compact_by_measurement(&self, cancel: Option<CancelCheck<'_>>) -> bool {
         let Some((log, is_quiet)) = self.take_log_to_measure() else {

@@ -18,13 +18,9 @@ use crate::format::names::{marked_dir_name, parse_topic_partition};
 use crate::format::uuid::Uuid;
 use crate::io::FileSystem;
 use crate::io::sync::Mutex;
-use crate::log::{Deleted, DirHealth, Log, group_files};
+use crate::log::{DirHealth, Log, group_files};
 use crate::manager::context::Context;
 use crate::types::{Offset, TimestampMs, TopicPartition};
-
-/// On a full disk, a deletion may itself need a little space. It *borrows* that by spilling files of the log, such as indexes. This is how
-/// often one operation may do so. There is a limit because another process may be consuming whatever is freed.
-pub(in crate::manager) const BORROWED_MAX: usize = 8;
 
 /// How much later an emptied directory is tried again, if a checkpoint still lists its log.
 const RETRY_MS: i64 = 1000;
@@ -235,20 +231,4 @@ pub(crate) fn remove_tree(fs: &dyn FileSystem, path: &Path) -> Result<()> {
         Err(e) if e.is_not_found() => Ok(()),
         other => other,
     }
-}
-
-/// Frees space at once by removing the oldest segment, if it ends at or below `limit`. If that is the active segment, the log is rolled
-/// first. Returns `None` if nothing was removed.
-pub(in crate::manager) fn remove_oldest(log: &Log, limit: Offset) -> Result<Option<Deleted>> {
-    if log.segments().len() == 1 && log.size_bytes() > 0 && limit >= log.end_offset() {
-        for _ in 0..BORROWED_MAX {
-            match log.roll_for_upkeep() {
-                Err(e) if !e.is_no_space() => return Err(e),
-                // The disk is too full for the new segment. Spilling one file frees an inode and a few blocks for the next attempt.
-                Err(_) if log.borrow_space()? => {}
-                _ => break,
-            }
-        }
-    }
-    log.remove_oldest(limit)
 }

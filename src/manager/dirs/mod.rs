@@ -57,7 +57,7 @@ use crate::types::TopicPartition;
 pub(crate) use case_folding::check_topic_case;
 pub(super) use checkpoints::{Checkpoints, Limit, load_options};
 pub(crate) use deletions::remove_tree;
-pub(super) use deletions::{BORROWED_MAX, Deletions, delete_path, remove_oldest};
+pub(super) use deletions::{Deletions, delete_path};
 pub(crate) use foreign_checkpoint::ForeignCheckpoint;
 pub(crate) use limit::read_stored_limit;
 pub use missing::lost_logs;

@@ -53,12 +53,15 @@ pub(super) enum Shortage<'a> {
 }
 
 /// The progress of one call.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Call<'a> {
     pub(super) shortage: Shortage<'a>,
     /// The change that was refused: its log, and the space that it requests.
     pub(super) need: Need<'a>,
     /// The budget of the bound at the last survey. It can change: a store may first hit its limit, and then fill its disk.
     pub(super) budget: Option<Budget>,
+    /// Whether no change was refused yet, and the call only keeps space free for the next ones.
+    pub(super) is_ahead: bool,
     /// Whether the call has changed or waited for something, so that the write is worth another attempt.
     pub(super) has_acted: bool,
     /// Whether an attempt to delete a future log has deleted none.
@@ -78,6 +81,7 @@ impl<'a> Call<'a> {
             shortage,
             need,
             budget: None,
+            is_ahead: false,
             has_acted: false,
             has_tried_futures: false,
             may_split: true,

@@ -17,8 +17,6 @@ pub(super) struct Memory {
     logs: BTreeMap<TopicPartition, LogMemory>,
     /// The bytes that were appended to all logs.
     appended: u64,
-    /// Whether a split has had to separate spent records. Until then queues keep large segments, which need the fewest index files.
-    pub(super) has_split_spent: bool,
 }
 
 /// What is known about one log. A *pass* is a compaction that the planner has run on it.

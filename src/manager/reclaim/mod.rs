@@ -1,5 +1,6 @@
 //! Frees space for a change that has hit a size limit or a full disk: an append, an atomic write, a move, a new log or a roll. The
-//! limit may be that of a directory, of a log, or of a store's topic.
+//! limit may be that of a directory, of a log, or of a store's topic. A background thread takes the same steps shortly before appends reach
+//! the limit of a directory, so that they seldom have to.
 //!
 //! A call starts with no lock held. It repeats three stages until the change fits or is refused: [`survey`] reads the state of the
 //! logs, [`plan`] decides, and [`steps`] acts.
@@ -36,6 +37,7 @@ use super::dirs::{Dirs, LogDir};
 use super::for_store::queues::Queues;
 use super::on_roll::{FreeSpace, OnRoll};
 use super::registry::Registry;
+use super::retention::Retention;
 use super::topics::Topics;
 use crate::error::{Error, ErrorKind, Result, SpaceBound};
 use crate::format::key_index;
@@ -75,6 +77,7 @@ pub(super) struct Reclaim {
     registry: Arc<Registry>,
     dirs: Arc<Dirs>,
     cleaning: Arc<Cleaning>,
+    retention: Arc<Retention>,
     on_roll: Arc<OnRoll>,
     topics: Arc<Topics>,
     compaction: Arc<Compaction>,
@@ -94,6 +97,7 @@ impl Reclaim {
             registry: Arc::clone(&lower.registry),
             dirs: Arc::clone(&lower.dirs),
             cleaning: Arc::clone(&lower.cleaning),
+            retention: Arc::clone(&lower.retention),
             on_roll: Arc::clone(&lower.on_roll),
             topics: Arc::clone(topics),
             compaction: Arc::clone(compaction),
@@ -221,7 +225,11 @@ impl Reclaim {
                     {
                         set_segment_sizes(dir, usage.budget, &logs, memory);
                     }
-                    plan::at_limit(&state, usage, &call.need.request)
+                    if call.is_ahead {
+                        plan::ahead_of_writers(&state, usage, &call.need.request)
+                    } else {
+                        plan::at_limit(&state, usage, &call.need.request)
+                    }
                 }
                 None => plan::without_headroom(&state),
             };
@@ -368,7 +376,7 @@ impl Reclaim {
             survey.find_expired()?;
         }
         if has_limit {
-            survey.find_spent();
+            survey.find_spent()?;
             if survey.state.below(survey.state.spent_below).is_empty() {
                 survey.state.sparse = self.queues.survey(log)?;
             }
@@ -486,12 +494,7 @@ fn set_segment_sizes(dir: &LogDir, budget: Budget, logs: &[Arc<Log>], memory: &m
         .iter()
         .filter(|log| memory.is_active(log, budget.limit) && !log.config().cleanup_policy.compact)
         .count();
-    let space = dir.health().space();
-    // The bool in these calls selects the logs: true for the rings, false for all others.
-    if memory.has_split_spent {
-        space.set_roll_bytes(false, plan::segment_bytes(budget, active as u64, false));
-    }
-    space.set_roll_bytes(true, plan::segment_bytes(budget, active as u64, true));
+    dir.health().space().set_active_logs(active as u64);
 }
 
 impl FreeSpace for Reclaim {
@@ -517,6 +520,27 @@ impl FreeSpace for Reclaim {
 }
 
 impl Reclaim {
+    /// Frees space ahead of the writers, in the directories that have asked for it. Returns false if one is still close to its limit. A
+    /// failed step has been reported as an event, and a writer that reaches the limit gets the refusal.
+    pub(super) fn free_ahead(&self) -> bool {
+        let mut has_freed_all = true;
+        for dir in self.dirs.online() {
+            let space = dir.health().space();
+            let Some(request) = space.take_request_to_free() else {
+                continue;
+            };
+            let need = Need {
+                request,
+                is_impatient: true,
+                ..Need::default()
+            };
+            let mut call = Call::new(Shortage::Limit(dir), need);
+            call.is_ahead = true;
+            has_freed_all &= self.run(space.full(), call).is_ok();
+        }
+        has_freed_all
+    }
+
     /// Frees space under the limit of a store's topic. Otherwise fails with `refusal`, and adds what holds the space.
     pub(super) fn free_topic_space(&self, refusal: Error, topic: TopicNeed<'_>) -> Result<()> {
         let need = Need {

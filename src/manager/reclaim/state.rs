@@ -61,7 +61,7 @@ pub(super) struct SegmentState {
     pub(super) is_active: bool,
     /// Whether the segment can be split. It is checked only for the segments that the planner might split, and is false for all others.
     pub(super) can_split: bool,
-    /// In a deleting topic, the timestamp of the first batch and the largest one.
+    /// The timestamp of the first batch, in a deleting topic, and the largest one, also in a spent segment.
     pub(super) times: (i64, i64),
 }
 

@@ -14,11 +14,10 @@ use crate::cleaner::stats::Stats;
 use crate::error::Result;
 use crate::format::batch::HEADER_BYTES;
 use crate::format::offset_commit::OFFSETS_TOPIC;
-use crate::log::{Log, Urgency};
+use crate::log::{Log, Removal, Urgency};
 use crate::manager::cleaning::Availability;
 use crate::manager::compaction::Roll;
-use crate::manager::dirs::{LogDir, remove_oldest};
-use crate::manager::on_roll::remove_expired;
+use crate::manager::dirs::LogDir;
 use crate::types::Offset;
 
 /// If a pass frees more space than this many rolls take, the next pass rolls the log without first estimating whether that pays.
@@ -54,7 +53,7 @@ impl Reclaim {
             return Ok(false);
         }
         match step {
-            Step::Expire => remove_expired(log, &work),
+            Step::Expire => Ok(self.retention.retain_now(log, &work)?.deleted.segments > 0),
             Step::DeleteSpent(end) => {
                 let is_spent = log.start_offset() >= end
                     || log.config().cleanup_policy.delete && log.is_consumed_below(end);
@@ -80,7 +79,6 @@ impl Reclaim {
                     // it until the disk is full.
                     health.space().probe_disk(before)?;
                 }
-                memory.has_split_spent |= position == seen.spent_bytes;
                 match self.compaction.split(log, &work, base, position) {
                     Err(e) if e.is_corrupt_data() => {
                         memory.of(log).note_corrupt(base);
@@ -275,16 +273,8 @@ fn is_estimated_to_free(stats: &Stats, bytes: u64) -> bool {
     stats.read_bytes + tombstones >= stats.written_bytes + bytes
 }
 
-/// Removes the segments below `end`, oldest first. Returns whether there were any.
+/// Removes the segments below `end` at once. Returns whether there were any. The caller has taken the log, which excludes a truncation.
 pub(in crate::manager) fn remove_below(log: &Log, end: Offset) -> Result<bool> {
-    let mut has_removed = false;
-    while log
-        .segments()
-        .first()
-        .is_some_and(|first| first.base_offset() < end)
-        && log.spilling(|| remove_oldest(log, end))?.is_some()
-    {
-        has_removed = true;
-    }
-    Ok(has_removed)
+    let deleted = log.delete_below(end, log.truncation_count(), Removal::Now)?;
+    Ok(deleted.segments > 0)
 }

@@ -29,8 +29,9 @@ impl<'a> Survey<'a> {
         let config = log.config();
         // The position and the name of the slowest group in `klog.retention.groups`.
         let group = log.holding_group();
-        let segments = log.segments();
+        // The end is read first, so that it covers no segment that the list lacks.
         let end = log.end_offset();
+        let segments = log.segments();
         let states =
             with_limits(segments.as_slice(), Offset::MAX).map(|(segment, next)| SegmentState {
                 base: segment.base_offset(),
@@ -94,13 +95,23 @@ impl<'a> Survey<'a> {
         Ok(())
     }
 
-    /// Finds the offset below which all records are spent.
-    pub(super) fn find_spent(&mut self) {
+    /// Finds the offset below which all records are spent, and the age of the segments below it.
+    pub(super) fn find_spent(&mut self) -> Result<()> {
         let consumed = match self.slowest_position {
             Some(position) if self.deletes() => position,
             _ => self.log.start_offset(),
         };
         self.state.spent_below = consumed.min(self.log.high_watermark());
+        let spent = self.state.below(self.state.spent_below).len();
+        let states = self.state.segments.iter_mut().take(spent);
+        for (state, segment) in states.zip(self.segments.iter()) {
+            // Deleted records have no age, and go before all others.
+            if state.end > self.log.start_offset() {
+                let last = unless_corrupt(segment.largest_timestamp().map(Some))?;
+                state.times.1 = last.unwrap_or(TimestampMs::NONE).0;
+            }
+        }
+        Ok(())
     }
 
     /// Finds what is spent, deletable and splittable under a budget.

@@ -5,9 +5,9 @@ use std::path::Path;
 
 use super::state::{LogState, State};
 use crate::error::Result;
-use crate::format::journal;
 use crate::format::names::QUARANTINE_DIR;
 use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::format::{journal, manifest};
 use crate::io::Budget;
 use crate::log::Need;
 use crate::manager::dirs::LogDir;
@@ -47,6 +47,9 @@ pub(super) fn check(dir: &LogDir, state: &State, need: &Need<'_>) -> Result<()> 
 /// written since the survey, so the present size of a segment proves nothing.
 fn lasting_bytes(log: &LogState, path: &Path, budget: Budget) -> Option<u64> {
     let name = path.file_name()?.to_str()?;
+    if name == manifest::FILE {
+        return Some(budget.block);
+    }
     // The names of segment files start with their base offset. Other files stay, except the quarantine.
     if !name.starts_with(|first: char| first.is_ascii_digit()) {
         return (name != QUARANTINE_DIR).then_some(u64::MAX);

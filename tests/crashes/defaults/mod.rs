@@ -5,6 +5,7 @@ mod dir_limit;
 mod producers;
 mod replicas;
 mod retention;
+mod rings;
 mod tombstones;
 
 use std::sync::Arc;

@@ -94,7 +94,7 @@ fn a_deletion_and_a_truncation_write_only_the_checkpoints_that_they_need() {
         })
     };
     let delete = || _ = manager.delete_records(&log, Offset(7)).unwrap();
-    assert_eq!(syncs_of(&fs, delete), 3);
+    assert_eq!(syncs_of(&fs, delete), 2);
     // The first removal also makes the state of the manifest durable.
     assert_eq!(replace_from(45), 7);
     // Each checkpoint that covers the removed records must be lowered.

@@ -342,6 +342,12 @@ impl Ledger {
         self.taken.load(SeqCst) + self.cost_max(bytes) <= self.ample_ceiling.load(SeqCst)
     }
 
+    /// Whether plain writes have less than `bytes` left.
+    #[inline]
+    pub(super) fn lacks(&self, bytes: u64) -> bool {
+        self.taken.load(SeqCst) + bytes > self.plain_ceiling.load(SeqCst)
+    }
+
     /// Whether the relief reserve is untouched.
     #[inline]
     pub(super) fn has_whole_reserve(&self) -> bool {

@@ -103,11 +103,12 @@ pub(super) fn at_limit(state: &State, usage: Usage, request: &Request) -> Plan {
     Plan::Refuse(planner.explain())
 }
 
-/// The segment size for `active` logs that are not compacted. The partly consumed segments of all queues then take at most a quarter
-/// of the limit, and a deleting topic loses an eighth of a partition at a time. The minimum bounds the share of the index files.
-pub(super) fn segment_bytes(budget: Budget, active: u64, deletes: bool) -> u64 {
-    let parts = if deletes { 8 } else { 4 };
-    (budget.limit / (parts * active.max(1))).max(128 / parts * budget.block)
+/// Plans for a directory that appends have brought close to `klog.dir.max.bytes`. The steps that only avoid a refusal are left out.
+pub(super) fn ahead_of_writers(state: &State, usage: Usage, request: &Request) -> Plan {
+    let planner = Planner::new(state, usage, request);
+    let ordinary = &Planner::STEPS[..Planner::ORDINARY_STEPS];
+    let plan = ordinary.iter().find_map(|step| step(&planner));
+    plan.unwrap_or(Plan::Refuse(String::new()))
 }
 
 /// The steps that need no space and lose nothing that a reader may still want.
@@ -130,19 +131,23 @@ fn compact_queue(
     run(choose(all, worthwhile).map(|(at, sparse)| (at, Step::CompactQueue(sparse))))
 }
 
-/// Deletes spent segments, the oldest of each log first, until `wanted` bytes are freed.
+/// Deletes spent segments, the oldest of all logs first, until `wanted` bytes are freed.
 fn delete_spent(state: &State, wanted: u64) -> Option<Plan> {
     let mut all = Vec::new();
     for (at, log) in state.available() {
-        for (nth, segment) in log.below(log.spent_below).iter().enumerate() {
-            all.push((nth, at, segment));
+        // A segment cannot go before an earlier one of its log, so it counts as no older than those.
+        let (mut time, mut left) = (i64::MIN, log.bytes());
+        for segment in log.below(log.spent_below) {
+            time = time.max(segment.times.1);
+            all.push((time, left, at, segment));
+            left -= segment.bytes;
         }
     }
-    // An active segment frees the least, because its log needs another.
-    all.sort_by_key(|(nth, _, segment)| (segment.is_active, *nth, Reverse(segment.bytes)));
+    // An active segment frees the least, because its log needs another. Of equally old ones, that of the longer log comes first.
+    all.sort_by_key(|(time, left, _, segment)| (segment.is_active, *time, Reverse(*left)));
     let mut ends = BTreeMap::new();
     let mut freed = 0;
-    for (_, at, segment) in all {
+    for (_, _, at, segment) in all {
         if freed >= wanted {
             break;
         }
@@ -196,6 +201,9 @@ impl Planner<'_> {
         Self::await_other_thread,
         Self::lend,
     ];
+
+    /// How many steps there are up to `delete_oldest`.
+    const ORDINARY_STEPS: usize = 8;
 
     /// Takes the steps that need no space. A little more than the gap saves a plan for each small segment.
     fn free_without_rewrite(&self) -> Option<Plan> {

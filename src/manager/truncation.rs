@@ -9,17 +9,20 @@
 
 use std::sync::Arc;
 
-use super::Retention;
+use super::LowerParts;
+use super::cleaning::Cleaning;
+use super::context::Context;
+use super::dirs::{Dirs, Limit, LogDir};
+use super::groups::Groups;
+use super::registry::{Registry, contains};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::can_name;
-use crate::log::Log;
-use crate::manager::dirs::{Limit, LogDir};
-use crate::manager::registry::contains;
+use crate::log::{Log, Removal};
 use crate::types::Offset;
 
 /// What a truncation does if its offset is inside a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::manager) enum PartialBatch {
+pub(super) enum PartialBatch {
     /// It removes the whole batch, as Kafka does.
     Remove,
     /// It fails, and removes no record.
@@ -29,7 +32,7 @@ pub(in crate::manager) enum PartialBatch {
 impl PartialBatch {
     /// A replica, which is a log whose high watermark the caller sets, can fetch the earlier records of the batch again. Any other log
     /// would lose them, so it refuses, unless the program has asked for Kafka's semantics.
-    pub(in crate::manager) fn default_for(log: &Log) -> Self {
+    pub(super) fn default_for(log: &Log) -> Self {
         if log.is_watermark_manual() || log.config().rules.has_kafka_semantics {
             Self::Remove
         } else {
@@ -38,7 +41,25 @@ impl PartialBatch {
     }
 }
 
-impl Retention {
+pub(super) struct Truncations {
+    context: Arc<Context>,
+    registry: Arc<Registry>,
+    dirs: Arc<Dirs>,
+    cleaning: Arc<Cleaning>,
+    groups: Arc<Groups>,
+}
+
+impl Truncations {
+    pub(super) fn new(lower: &LowerParts, groups: &Arc<Groups>) -> Self {
+        Self {
+            context: Arc::clone(&lower.context),
+            registry: Arc::clone(&lower.registry),
+            dirs: Arc::clone(&lower.dirs),
+            cleaning: Arc::clone(&lower.cleaning),
+            groups: Arc::clone(groups),
+        }
+    }
+
     /// Durably removes the records from `target` on, also from the future log. Returns whether the log had any.
     pub(crate) fn truncate_to(
         &self,
@@ -144,10 +165,25 @@ impl Retention {
         if target <= start || target > high_watermark {
             return log.delete_records(before);
         }
-        self.delete_records_freeing_space(log, target, || {
-            self.raise_starts(&[(log, target)])?;
-            Ok(log.start_offset())
-        })
+        let raised = log.spilling(|| match self.raise_starts(&[(log, target)]) {
+            Err(e) if e.is_no_space() => self.delete_on_full_disk(log, target),
+            raised => raised,
+        });
+        raised.and(log.tidy_if_full())?;
+        Ok(log.start_offset())
+    }
+
+    /// Raises the log start offset to `target` although its checkpoint has found no space. Whole segments need none, so they go first.
+    fn delete_on_full_disk(&self, log: &Arc<Log>, target: Offset) -> Result<()> {
+        if let Some(dir) = self.dirs.of(log) {
+            self.dirs.remove_waiting_files(dir);
+        }
+        let _paused = self.cleaning.hold(log.partition())?;
+        log.delete_below(target, log.truncation_count(), Removal::Now)?;
+        if log.start_offset() < target {
+            log.borrowing_space(|| self.raise_starts(&[(log, target)]))?;
+        }
+        Ok(())
     }
 
     /// As [`Self::delete_records`] for each log, but with one checkpoint for each directory.

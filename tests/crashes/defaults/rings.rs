@@ -1,0 +1,221 @@
+//! A *ring* is a log that deletes a segment for each one that it rolls. What that costs, and what a crash leaves of it.
+
+use klog::unstable::io::sim::OpKind;
+use klog::{
+    AppendOptions, FindingKind, Log, Manager, Offset, Pass, ProducerId, ProducerStamp, SimFs,
+    TimeTarget, TimestampMs, TopicPartition,
+};
+
+use super::{Machine, below, fill, for_seeds, log, offsets, record};
+use crate::crash::DIR;
+
+/// Two records fill a segment.
+const SMALL_SEGMENTS: &str = "t:internal.segment.bytes=250";
+
+fn ring(limit: i64) -> String {
+    format!("{SMALL_SEGMENTS} t:retention.bytes={limit}")
+}
+
+fn syncs_of(disk: &SimFs, work: impl FnOnce()) -> usize {
+    disk.start_trace();
+    work();
+    let mut operations = disk.trace();
+    operations.retain(|op| matches!(op.kind, OpKind::Sync | OpKind::SyncDir));
+    operations.len()
+}
+
+/// Opens the log after a crash, and checks that it has neither a gap nor a lost segment. It may have lost an unsynced tail.
+fn reopen(crashed: &Machine, keys: &str) -> Manager {
+    let manager = crashed.open(keys);
+    let log = log(&manager, 0);
+    let expected: Vec<_> = (log.start_offset().0..log.end_offset().0).collect();
+    assert_eq!(offsets(&log), expected);
+    for finding in manager.report() {
+        let is_repair = matches!(finding.kind, FindingKind::Recovered | FindingKind::Repaired);
+        assert!(is_repair && finding.status.is_none(), "{finding:?}");
+    }
+    manager
+}
+
+#[test]
+fn a_roll_that_deletes_a_segment_syncs_twice() {
+    for limit in [500, 2000] {
+        let machine = Machine::new();
+        let manager = machine.open(&ring(limit));
+        let log = log(&manager, 0);
+        let roll = || {
+            fill(&log, 2);
+            manager.tick().unwrap();
+        };
+        (0..20).for_each(|_| roll());
+        let start = log.start_offset().0;
+        assert_eq!(
+            syncs_of(&machine.disk, || (0..50).for_each(|_| roll())),
+            100
+        );
+        assert_eq!(log.start_offset().0, start + 100);
+    }
+}
+
+#[test]
+fn a_roll_touches_no_other_log() {
+    let machine = Machine::new();
+    let manager = machine.open(&ring(500));
+    for number in 0..3 {
+        fill(&log(&manager, number), 20);
+    }
+    manager.tick().unwrap();
+    machine.disk.start_trace();
+    fill(&log(&manager, 0), 2);
+    manager.tick().unwrap();
+    for op in machine.disk.trace() {
+        assert!(op.path.starts_with(format!("{DIR}/t-0")), "{op:?}");
+    }
+}
+
+#[test]
+fn no_crash_empties_a_ring_or_leaves_a_gap_or_an_alarm() {
+    for_seeds("empties_a_ring", 24, |random| {
+        let keys = ring(*random.pick(&[100, 250, 500, 1000]));
+        let machine = Machine::new();
+        let manager = machine.open(&keys);
+        let ring = log(&manager, 0);
+        fill(&ring, 1 + below(random, 12));
+        ring.flush().unwrap();
+        let (mut start, mut flushed) = (ring.start_offset(), ring.end_offset());
+        for _ in 0..12 {
+            let (action, count) = (random.below(8), 1 + below(random, 4));
+            let crashes = machine.crashes_during(random, || match action {
+                0 => manager.checkpoint().unwrap(),
+                1 => ring.flush().unwrap(),
+                2 => _ = ring.roll().unwrap(),
+                3 => _ = manager.tick().unwrap(),
+                4 => _ = manager.retain(&ring, Pass::Apply).unwrap(),
+                _ => fill(&ring, count),
+            });
+            for crashed in &crashes {
+                let manager = reopen(crashed, "");
+                let left = log(&manager, 0);
+                assert!(left.start_offset() >= start, "deleted records are back");
+                assert!(left.end_offset() >= flushed, "flushed records are gone");
+                assert!(left.start_offset() < left.end_offset(), "it is empty");
+            }
+            start = ring.start_offset();
+            if action == 1 {
+                flushed = ring.end_offset();
+            }
+        }
+    });
+}
+
+/// Sends the only batch of a producer, and returns its offset.
+fn send(log: &Log) -> Offset {
+    let options = AppendOptions {
+        producer: Some(ProducerStamp {
+            id: ProducerId(7),
+            epoch: 0,
+            base_sequence: 0,
+            is_transactional: false,
+        }),
+        ..AppendOptions::default()
+    };
+    let mut builder = record(log.now().0, "k", Some(b"once"));
+    log.append(&mut builder, &options).unwrap().last_offset
+}
+
+#[test]
+fn a_ring_remembers_the_producer_of_a_deleted_batch_after_any_crash() {
+    for_seeds("remembers_the_producer", 8, |random| {
+        let machine = Machine::new();
+        machine.disk.set_time(machine.now());
+        let manager = machine.open(&ring(*random.pick(&[250, 500])));
+        let ring = log(&manager, 0);
+        fill(&ring, below(random, 8));
+        let sent = send(&ring);
+        ring.flush().unwrap();
+        let crashes = machine.crashes_during(random, || fill(&ring, 16));
+        assert!(ring.start_offset() > sent);
+        for crashed in &crashes {
+            assert_eq!(send(&log(&reopen(crashed, ""), 0)), sent);
+        }
+    });
+}
+
+/// A log without a limit, with `segments` closed segments of two records.
+fn long_log(machine: &Machine, segments: i64) {
+    let manager = machine.open(SMALL_SEGMENTS);
+    fill(&log(&manager, 0), 2 * segments + 1);
+    manager.close().unwrap();
+}
+
+/// Opens the log with a limit that leaves only a few segments.
+fn lower_the_limit(machine: &Machine) -> Manager {
+    let manager = machine.open(&ring(500));
+    let log = manager.log(&TopicPartition::new("t", 0)).unwrap();
+    manager.retain(&log, Pass::Apply).unwrap();
+    manager
+}
+
+#[test]
+fn deleting_many_segments_takes_linear_work() {
+    let cost = |segments| {
+        let machine = Machine::new();
+        long_log(&machine, segments);
+        let syncs = syncs_of(&machine.disk, || drop(lower_the_limit(&machine)));
+        let mut writes = machine.disk.trace();
+        writes.retain(|op| op.kind == OpKind::Write);
+        (syncs, writes.iter().map(|op| op.bytes).sum::<usize>())
+    };
+    let (few, many) = (cost(40), cost(360));
+    assert_eq!(many.0 - few.0, 320 / 16, "one sync for 16 segments");
+    assert!(many.1 < few.1 + 100, "{few:?} {many:?}");
+}
+
+#[test]
+fn no_crash_in_the_deletion_of_many_segments_leaves_a_gap_or_an_alarm() {
+    for_seeds("deletion_of_many_segments", 4, |random| {
+        let (machine, segments) = (Machine::new(), 4 + below(random, 20));
+        long_log(&machine, segments);
+        let crashes = machine.crashes_during(random, || lower_the_limit(&machine).abandon());
+        for crashed in &crashes {
+            let left = log(&reopen(crashed, ""), 0);
+            assert_eq!(left.end_offset().0, 2 * segments + 1);
+            assert!(left.size_bytes() >= 500);
+        }
+    });
+}
+
+/// Recovery rebuilds the indexes only above the checkpointed recovery point, so that must not pass a segment whose indexes are unsynced.
+#[test]
+fn a_ring_finds_each_record_by_time_after_any_crash() {
+    for_seeds("finds_each_record_by_time", 8, |random| {
+        let machine = Machine::new();
+        let manager = machine.open(&format!("{} t:index.interval.bytes=1", ring(1000)));
+        let ring = log(&manager, 0);
+        ring.flush().unwrap();
+        let first_time = machine.now();
+        let steps: Vec<_> = (0..24).map(|_| random.below(6)).collect();
+        let crashes = machine.crashes_during(random, || {
+            for step in steps {
+                fill(&ring, 1);
+                machine.clock.advance(1);
+                match step {
+                    0 => ring.flush().unwrap(),
+                    1 => manager.checkpoint().unwrap(),
+                    // This writes a checkpoint too, but completes no roll.
+                    2 => _ = manager.delete_records(&ring, ring.start_offset().next()),
+                    _ => {}
+                }
+            }
+        });
+        for crashed in &crashes {
+            let manager = reopen(crashed, "");
+            let left = log(&manager, 0);
+            for offset in left.start_offset().0..left.end_offset().0 {
+                let time = TimeTarget::At(TimestampMs(first_time + offset));
+                let found = left.offset_for_timestamp(time).unwrap().unwrap();
+                assert_eq!(found.offset.0, offset);
+            }
+        }
+    });
+}

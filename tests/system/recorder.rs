@@ -1,0 +1,77 @@
+//! A recorder: many partitions that share a directory's limit.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use klog::{Background, Log};
+
+use crate::guarantees::{LIMIT, limited, partitions, put};
+use crate::limits::{commit, disk, du};
+use crate::machine::open;
+
+const RECORD_BYTES: usize = 2000;
+
+fn kept(log: &Log) -> i64 {
+    log.end_offset().0 - log.start_offset().0
+}
+
+#[test]
+fn equally_busy_partitions_keep_the_same_period() {
+    for rule in [("klog.retention.groups", "g"), ("klog.on.full", "delete")] {
+        let home = limited(rule);
+        let manager = open(&home, &disk());
+        let logs = partitions(&manager, 8);
+        for log in logs.iter().cycle().take(12_000) {
+            home.clock.advance(1);
+            let offset = put(log, 0, RECORD_BYTES).unwrap();
+            if offset.0 % 20 == 0 {
+                commit(&manager, log, "g", offset);
+            }
+        }
+        let counts: Vec<_> = logs.iter().map(|log| kept(log)).collect();
+        let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
+        assert!(
+            *most < 1500 && 3 * least >= 2 * most,
+            "{rule:?}: {counts:?}"
+        );
+    }
+}
+
+#[test]
+fn every_partition_closes_a_segment_before_the_first_refusal() {
+    for count in [4, 16, 64] {
+        let manager = open(&limited(("klog.on.full", "refuse")), &disk());
+        let logs = partitions(&manager, count);
+        let mut in_turn = logs.iter().cycle();
+        while put(in_turn.next().unwrap(), 0, RECORD_BYTES).is_ok() {}
+        for log in &logs {
+            assert!(log.segments().len() > 1, "{count} partitions");
+        }
+    }
+}
+
+#[test]
+fn the_background_frees_space_before_an_append_needs_it() {
+    let (home, disk) = (limited(("klog.on.full", "delete")), disk());
+    let manager = Arc::new(open(&home, &disk));
+    let logs = partitions(&manager, 4);
+    let has_deleted = || logs.iter().any(|log| log.start_offset().0 > 0);
+    // Without threads, the append that finds no space is the first to delete.
+    let mut in_turn = logs.iter().cycle();
+    let mut used_at_limit = 0;
+    while !has_deleted() {
+        used_at_limit = du(&disk);
+        put(in_turn.next().unwrap(), 0, RECORD_BYTES).unwrap();
+    }
+    let near_limit = used_at_limit - LIMIT / 256;
+    while du(&disk) < near_limit {
+        put(in_turn.next().unwrap(), 0, RECORD_BYTES).unwrap();
+    }
+    let _threads = Background::start(&manager, Arc::default()).unwrap();
+    put(&logs[0], 0, 1).unwrap();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while du(&disk) > near_limit - LIMIT / 128 {
+        assert!(Instant::now() < deadline, "nothing was freed");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
