@@ -26,13 +26,8 @@ impl Log {
     pub(crate) fn expired_under(&self, config: &LogConfig) -> Result<RetentionVerdict> {
         let first_unconsumed = || self.consumed_segments_end();
         let first_dead_job = || self.first_dead_job();
-        let judge = || (self.remover).retention_verdict(config, first_unconsumed, first_dead_job);
-        let verdict = judge()?;
-        if cfg!(debug_assertions) && std::env::var_os("KLOG_COMPARE_VERDICTS").is_some() {
-            self.remover
-                .assert_as_before(config, &verdict, first_unconsumed, first_dead_job);
-        }
-        Ok(verdict)
+        self.remover
+            .retention_verdict(config, first_unconsumed, first_dead_job)
     }
 
     /// Durably deletes the segments that end at or below `end`, oldest first. If that includes the active one, the log rolls. This works on

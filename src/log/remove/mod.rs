@@ -11,7 +11,6 @@
 mod delete;
 mod full_disk;
 mod manifest;
-mod old_verdict;
 mod replace;
 mod resume;
 mod retention;
