@@ -9,7 +9,9 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-enum { SLOW_SYNC_US = 2000 };
+#ifndef SLOW_SYNC_US
+#define SLOW_SYNC_US 2000
+#endif
 
 static struct {
     atomic_bool is_slow;

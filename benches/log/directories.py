@@ -127,6 +127,30 @@ def deletions(data: Path, partitions: int) -> Iterator[Round]:
         yield f"delete-records beside {partitions} logs, CPU us / beside {partitions // 10}", many, few
 
 
+def retention(data: Path, segments: int) -> Iterator[Round]:
+    """One run of retention that deletes all closed segments of a log. Both rename the files, and would remove them later."""
+    written, logs = data / "written", data / "logs"
+    rolls: list[tuple[object, ...]] = [("append", 4, RECORDS, YESTERDAY_MS), ("roll",)]
+    write_log(written, [*rolls * segments, ("append", 1, RECORDS, NOW_MS)], "klog.defaults=kafka")
+
+    def milliseconds(engine: Engine) -> float:
+        shutil.copytree(written, logs)
+        os.sync()
+        engine.open(logs, "log.retention.ms=3600000")
+        retained = engine.run("retain")
+        engine.run("close")
+        shutil.rmtree(logs)
+        if retained.reply != segments:
+            raise SystemExit(f"retention deleted {retained.reply} segments instead of {segments}")
+        return retained.wall_ms
+
+    with Engine("klog") as klog, Engine("Kafka") as kafka:
+        # This loads and compiles Kafka's classes.
+        milliseconds(kafka)
+        for _ in range(ROUNDS):
+            yield f"retention of {segments} segments, ms / Kafka", milliseconds(klog), milliseconds(kafka)
+
+
 def recovery(data: Path, partitions: int) -> Iterator[Round]:
     """Each partition gets one append after a clean start. Then the process is killed, and another one recovers."""
 

@@ -16,6 +16,7 @@ class Result:
     """The reply to a command, and what the command added to the counters of its process."""
 
     reply: int
+    wall_ms: float
     cpu_ms: float
     syncs: float
     # These two count the bytes of system calls. `disk_mb` counts those that were not in the page cache.
@@ -58,6 +59,7 @@ class Engine:
         # This is Linux's id for the CPU clock of a process. Python has no clock_getcpuclockid.
         cpu_clock = ~pid << 3 | 2
         return {
+            "wall_ms": time.perf_counter() * 1e3,
             "cpu_ms": time.clock_gettime(cpu_clock) * 1e3,
             "syncs": int.from_bytes(os.pread(self.sync_counter, 8, 0), "little"),
             "read_mb": int(fields["rchar"]) / 1e6,

@@ -119,6 +119,11 @@ def all_parts(records: int) -> dict[str, Part]:
                 "recovery of 300 partitions, syncs / Kafka": 1,
             },
         ),
+        "retention": Part(
+            with_kafka,
+            [partial(directories.retention, segments=count) for count in (1, 10, 1000)],
+            {f"retention of {count} segments, ms / Kafka": 2 for count in (1, 10, 1000)},
+        ),
         "recovery": Part(
             ["c"],
             [partial(directories.flushed_recovery, mib=12), partial(directories.flushed_recovery, mib=120)],

@@ -78,6 +78,9 @@ public final class KafkaEngine {
             case "time" -> {
                 return LOGS.get(0).fetchOffsetByTimestamp(numbers[0], Optional.empty()).timestampAndOffsetOpt().get().offset;
             }
+            case "retain" -> {
+                return LOGS.get(0).deleteOldSegments();
+            }
             case "heap" -> {
                 System.gc();
                 return Runtime.getRuntime().totalMemory() - Runtime.getRuntime().freeMemory();
