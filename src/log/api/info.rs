@@ -152,7 +152,7 @@ impl Log {
     #[must_use]
     #[doc(hidden)]
     pub fn stored_recovery_point(&self) -> Offset {
-        self.published.stored_recovery_point()
+        self.published.recovery_point_for_checkpoint()
     }
 
     /// Returns the truncation counter, which changes whenever the log is truncated, moved or reloaded.

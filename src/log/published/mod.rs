@@ -24,7 +24,7 @@ use super::load::{HighWatermark, LoadOptions, Loaded};
 use super::local::LocalLog;
 use super::segments::SegmentList;
 use crate::error::{Error, Result};
-use crate::io::sync::Mutex;
+use crate::io::sync::{Mutex, MutexGuard};
 use crate::segment::Segment;
 use crate::types::Offset;
 
@@ -74,6 +74,8 @@ pub(crate) struct Published {
     truncation_limit: AtomicI64,
     /// The highest recovery point that may be checkpointed while a deferred roll is incomplete (`writer/sync_state.rs`).
     roll_limit: AtomicI64,
+    /// No checkpoint has a higher recovery point. A deferred roll holds the mutex until it has set `roll_limit`.
+    checkpointed: Mutex<Offset>,
     /// Whether the application sets the high watermark. Otherwise it follows the log end offset, because klog is the only replica.
     is_watermark_manual: AtomicBool,
     /// The checkpointed high watermark. It is kept from loading until the application chooses whether the high watermark is manual.
@@ -112,6 +114,7 @@ impl Published {
             checkpoint_limit: AtomicI64::new(options.recovery_point.0),
             truncation_limit: AtomicI64::new(Offset::MAX.0),
             roll_limit: AtomicI64::new(Offset::MAX.0),
+            checkpointed: Mutex::new(options.recovery_point),
             is_watermark_manual: AtomicBool::new(
                 options.high_watermark != HighWatermark::FollowsEnd,
             ),
@@ -261,6 +264,19 @@ impl Published {
             return point.min(Offset(self.checkpoint_limit.load(SeqCst)));
         }
         point
+    }
+
+    /// As [`Self::stored_recovery_point`], for a caller that does write it.
+    pub(super) fn recovery_point_for_checkpoint(&self) -> Offset {
+        let mut checkpointed = self.checkpointed.lock();
+        let point = self.stored_recovery_point();
+        *checkpointed = point.max(*checkpointed);
+        point
+    }
+
+    /// Returns the highest recovery point that a checkpoint may have. None gets a higher one while the guard exists.
+    pub(super) fn hold_checkpointed(&self) -> MutexGuard<'_, Offset> {
+        self.checkpointed.lock()
     }
 
     /// Caps [`Self::stored_recovery_point`] at `limit` during a truncation. `Offset::MAX` removes the cap.
@@ -424,6 +440,8 @@ impl Truncation<'_> {
         self.0
             .recovered_below
             .store(copy.recovered_below.load(SeqCst), SeqCst);
+        // The new directory's checkpoint has the recovery point of the copy.
+        self.0.recovery_point_for_checkpoint();
     }
 
     /// Switches to the segments and offsets of a read-only log that was loaded again.

@@ -132,15 +132,22 @@ impl WriterGuard<'_> {
         let unsynced_max = syncs.unsynced_segments_max();
         let worth_a_marker =
             !may_flush && syncs.is_worth_deferring(bytes, || local.deletes_at_rolls());
-        // A recovery point at `base`, in memory or for the checkpoint, would claim that the old segment's indexes are durable. They are
-        // not until the deferred sync. And recovery would mistake an offset gap after an unsynced segment for a lost tail.
+        // A checkpointed recovery point at `base` would claim that the old segment's indexes are durable. They are not until the roll is
+        // complete. Only in a log that deletes at its rolls does a flush not make the same claim.
+        let checkpointed = self.published.hold_checkpointed();
+        let claimed = if local.deletes_at_rolls() {
+            self.published.stored_recovery_point().min(*checkpointed)
+        } else {
+            (self.published.stored_recovery_point()).max(self.published.recovery_point())
+        };
+        // Recovery would mistake an offset gap after an unsynced segment for a lost tail.
         let may_defer = unsynced_max > 0
             && bytes > 0
             && self.state.sync.may_defer(worth_a_marker)
-            && self.published.stored_recovery_point() < base
-            && self.published.recovery_point() < base
+            && claimed < base
             && self.active_ends_at(base)?;
         if !may_defer {
+            drop(checkpointed);
             return self.roll_at(base);
         }
         if !self.state.sync.is_ready_to_defer(unsynced_max) {
@@ -158,9 +165,7 @@ impl WriterGuard<'_> {
         let roll = Roll {
             base: segment.base_offset(),
             end: base,
-            checkpoint_limit: (segment.base_offset())
-                .max(self.published.recovery_point())
-                .max(self.published.stored_recovery_point()),
+            checkpoint_limit: claimed.max(segment.base_offset()),
             has_synced_snapshot: snapshot.is_some(),
         };
         self.state.sync.roll_deferred(RolledSegment {
@@ -169,6 +174,7 @@ impl WriterGuard<'_> {
             snapshot,
         });
         self.publish_checkpoint_limit();
+        drop(checkpointed);
         syncs.request_roll_sync(self.local.partition());
         Ok(RollStep::Deferred)
     }

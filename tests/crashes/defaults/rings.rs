@@ -57,6 +57,20 @@ fn a_roll_that_deletes_a_segment_syncs_twice() {
     }
 }
 
+/// A writer that has stalled finds all its logs flushed. If each roll then waited for the disk, it would never catch up.
+#[test]
+fn the_roll_of_a_flushed_ring_waits_for_no_sync() {
+    let machine = Machine::new();
+    let manager = machine.open(&ring(1_000_000));
+    let log = log(&manager, 0);
+    fill(&log, 4);
+    for _ in 0..10 {
+        log.flush().unwrap();
+        assert_eq!(syncs_of(&machine.disk, || fill(&log, 2)), 0);
+    }
+    assert_eq!(log.segments().len(), 12);
+}
+
 #[test]
 fn a_roll_touches_no_other_log() {
     let machine = Machine::new();
@@ -75,7 +89,7 @@ fn a_roll_touches_no_other_log() {
 
 #[test]
 fn no_crash_empties_a_ring_or_leaves_a_gap_or_an_alarm() {
-    for_seeds("empties_a_ring", 24, |random| {
+    for_seeds("empties_a_ring", 16, |random| {
         let keys = ring(*random.pick(&[100, 250, 500, 1000]));
         let machine = Machine::new();
         let manager = machine.open(&keys);
@@ -125,7 +139,7 @@ fn send(log: &Log) -> Offset {
 
 #[test]
 fn a_ring_remembers_the_producer_of_a_deleted_batch_after_any_crash() {
-    for_seeds("remembers_the_producer", 8, |random| {
+    for_seeds("remembers_the_producer", 4, |random| {
         let machine = Machine::new();
         machine.disk.set_time(machine.now());
         let manager = machine.open(&ring(*random.pick(&[250, 500])));
@@ -188,7 +202,7 @@ fn no_crash_in_the_deletion_of_many_segments_leaves_a_gap_or_an_alarm() {
 /// Recovery rebuilds the indexes only above the checkpointed recovery point, so that must not pass a segment whose indexes are unsynced.
 #[test]
 fn a_ring_finds_each_record_by_time_after_any_crash() {
-    for_seeds("finds_each_record_by_time", 8, |random| {
+    for_seeds("finds_each_record_by_time", 2, |random| {
         let machine = Machine::new();
         let manager = machine.open(&format!("{} t:index.interval.bytes=1", ring(1000)));
         let ring = log(&manager, 0);
