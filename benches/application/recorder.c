@@ -6,14 +6,15 @@
 #define SLOW_SYNC_US 10000
 #include "slow_disk.h"
 
-enum { EVENT_BYTES = 150, EVENTS_PER_SECOND = 50000, SECONDS = 30, FILL_BATCH = 50, LONGEST_APPEND_MS = 100 };
+/* The run is long enough to include a periodic checkpoint. */
+enum { EVENT_BYTES = 150, EVENTS_PER_SECOND = 50000, SECONDS = 70, FILL_BATCH = 50, LONGEST_APPEND_MS = 100 };
 
 static klog_record batch[FILL_BATCH];
 
 static int has_deleted(klog_log log) {
-    int64_t start;
-    require(klog_log_start_offset(log, &start) == KLOG_OK, "klog_log_start_offset", "it failed");
-    return start > 0;
+    klog_log_info info = KLOG_INIT(klog_log_info);
+    OK(klog_log_get_info(log, &info, &err));
+    return info.log_start_offset > 0;
 }
 
 /* Fills the directory on the fast disk, until its limit has deleted from the first and the last partition. */

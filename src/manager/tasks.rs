@@ -49,13 +49,15 @@ impl Manager {
         if flushes.first_due().is_some_and(|due| due <= now) {
             done.tasks.push(Task::Flusher);
         }
-        let mut first_failure = self.sync_due();
+        let flushed = self.flush_due();
         // These logs have rolled, and have left their retention to this thread.
         let requested = self.reclaim.on_roll().take_requests();
         let requested = requested
             .iter()
             .filter_map(|partition| self.log(partition).ok());
         self.retain_promptly(requested.collect());
+        // This comes after the deletions, whose sync of the directory covers the names of the new segments too.
+        let mut first_failure = flushed.and(self.sync_deferred_rolls());
         if self.cleaning.take_turn_request() {
             self.schedule.bring_forward(Task::Cleaner, now);
         }
@@ -75,10 +77,13 @@ impl Manager {
     /// The part of a tick that syncs: the logs whose flush is due, and rolled segments. A failure is also an event.
     #[doc(hidden)]
     pub fn sync_due(&self) -> Result<()> {
+        self.flush_due().and(self.sync_deferred_rolls())
+    }
+
+    fn flush_due(&self) -> Result<()> {
         let due = self.context.syncs().take_due(self.clock().monotonic());
         let logs = due.iter().filter_map(|partition| self.log(partition).ok());
         Log::flush_each(&logs.collect::<Vec<_>>(), Log::flush_scheduled)
-            .and(self.sync_deferred_rolls())
             .inspect_err(|e| self.context.emit_task_failed(Task::Flusher, e))
     }
 
@@ -156,6 +161,7 @@ impl Manager {
             }
             synced
         })
+        .inspect_err(|e| self.context.emit_task_failed(Task::Flusher, e))
     }
 
     /// Syncs what the rolls have left to a checkpoint, so that it can store the present recovery points.

@@ -20,8 +20,8 @@ const CLEANER_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the thread that frees space rests if it could not free enough. Otherwise each append would start another survey.
 const FREEING_BACKOFF_MS: u64 = 100;
 
-/// A thread that runs a manager's tasks when they are due, one that frees space under `klog.dir.max.bytes`, and `log.cleaner.threads` that clean its logs, more or fewer when
-/// that changes. They end when this is dropped, after the task that runs; a pass of the cleaner ends early.
+/// A thread that runs a manager's tasks when they are due, one that frees space under `klog.dir.max.bytes`, and `log.cleaner.threads`
+/// that clean its logs, more or fewer when that changes. They end when this is dropped, after the task that runs; a pass of the cleaner ends early.
 #[derive(Debug)]
 pub struct Background {
     shared: Arc<Shared>,

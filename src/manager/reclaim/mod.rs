@@ -424,6 +424,16 @@ impl Reclaim {
         call: &mut Call<'_>,
         memory: &mut Memory,
     ) -> Result<()> {
+        let only_deletes = |(_, step): &(usize, Step)| {
+            matches!(
+                step,
+                Step::Expire | Step::DeleteSpent(_) | Step::DeleteOldest(_)
+            )
+        };
+        if call.is_ahead && steps.iter().all(only_deletes) {
+            self.delete_together(&steps, logs, state, call);
+            return Ok(());
+        }
         for (at, step) in steps {
             let log = &logs[at];
             if matches!(step, Step::DeleteOldest(_)) && call.has_space() {
@@ -473,6 +483,35 @@ impl Reclaim {
             }
         }
         Ok(())
+    }
+
+    /// Takes steps that only delete, so that their syncs overlap. One by one they could not keep up with the writers on a slow disk.
+    fn delete_together(
+        &self,
+        steps: &Steps,
+        logs: &[Arc<Log>],
+        state: &State,
+        call: &mut Call<'_>,
+    ) {
+        let logs: Vec<_> = steps.iter().map(|(at, _)| Arc::clone(&logs[*at])).collect();
+        let outcomes = Log::flush_together(&logs, |number, _| {
+            let (at, step) = steps[number];
+            // A deletion remembers nothing.
+            self.take_step(
+                &logs[number],
+                &state.logs[at],
+                step,
+                0,
+                &mut Memory::default(),
+            )
+        });
+        for (log, outcome) in logs.iter().zip(outcomes) {
+            match outcome {
+                Ok(true) => call.has_acted = true,
+                Err(e) if !is_log_taken(&e) => self.note_failure(log, e, call),
+                _ => *call.noop_steps.entry(log.partition().clone()).or_default() += 1,
+            }
+        }
     }
 
     /// Reports that a survey or a step has failed on a log, and makes the call leave that log alone.
