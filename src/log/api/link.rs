@@ -242,18 +242,8 @@ impl Log {
 
     /// Whether `klog.retention.groups` names groups, and all have durably consumed the records below `offset`.
     pub(crate) fn is_consumed_below(&self, offset: Offset) -> bool {
-        let Some(consumers) = self.link.consumers.get() else {
-            return false;
-        };
-        let config = self.config();
-        let has_passed = |group: &String| {
-            let position = consumers.position(self, group);
-            position.is_ok_and(|position| position >= Some(offset))
-        };
-        // Check the cheap positions first, because the durable ones cost a sync.
-        !config.retention_groups.is_empty()
-            && config.retention_groups.iter().all(has_passed)
-            && self.first_unconsumed() >= offset
+        self.slowest_group()
+            .is_some_and(|(position, _)| position >= offset)
     }
 
     /// The durable position and the name of the slowest group in `klog.retention.groups`. A missing or unreadable position counts

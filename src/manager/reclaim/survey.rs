@@ -178,12 +178,9 @@ impl<'a> Survey<'a> {
         let mut below = self.state.spent_below;
         let mut surplus = 0;
         if self.deletes() && first.end <= self.log.high_watermark() {
-            // `age` and `size` are `Some` while klog has suspended that retention limit.
-            let suspended = &self.config.deletion;
-            let may_expire =
-                self.slowest_position.is_none() || self.config.rules.has_strict_max_age;
-            if let Some(ms) = self.config.retention_ms
-                && suspended.age.is_none()
+            let config = self.config.in_background();
+            let may_expire = self.slowest_position.is_none() || config.rules.has_strict_max_age;
+            if let Some(ms) = config.retention_ms
                 && may_expire
             {
                 let young = self.first_newer_than(ms)?.unwrap_or(Offset::MAX);
@@ -193,9 +190,8 @@ impl<'a> Survey<'a> {
                     below = below.max(kept_from);
                 }
             }
-            if let Some(limit) = self.config.retention_bytes
-                && suspended.size.is_none()
-                && self.config.on_full != Some(OnFull::Refuse)
+            if let Some(limit) = config.retention_bytes
+                && config.on_full != Some(OnFull::Refuse)
             {
                 surplus = self.state.bytes().saturating_sub(limit);
             }
