@@ -86,9 +86,13 @@ impl Retention {
     pub(super) fn run(&self, log: &Log, trigger: Trigger) -> Result<Option<Retained>> {
         let partition = log.partition();
         let config = log.config().in_background();
+        let removal = match config.file_delete_delay_ms {
+            0 => Removal::Now,
+            _ => Removal::Delayed,
+        };
         let retained = match trigger {
             Trigger::Periodic(pass) => match self.cleaning.begin(partition)? {
-                Some(_work) => self.retain(log, &config, pass, Removal::Delayed)?,
+                Some(_work) => self.retain(log, &config, pass, removal)?,
                 None => return Ok(None),
             },
             Trigger::Roll => match self.cleaning.begin_if_free(partition) {
@@ -110,7 +114,7 @@ impl Retention {
             }
             Trigger::Named(pass) => {
                 let _paused = self.cleaning.hold(partition)?;
-                self.retain(log, &log.config(), pass, Removal::Delayed)?
+                self.retain(log, &log.config(), pass, removal)?
             }
         };
         Ok(Some(retained))
