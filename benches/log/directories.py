@@ -13,6 +13,8 @@ MIB = 1 << 20
 NOW_MS = int(time.time() * 1000)
 YESTERDAY_MS = NOW_MS - 86_400_000
 ROUNDS = 5
+# The engine follows Kafka unless it gets this setting.
+DEFAULT_RULES = "klog.defaults=application"
 # 34 records make a batch of 4.2 kB. So each batch has an entry in both indexes, as each 4 KiB of smaller batches does.
 RECORDS, BATCHES_PER_MIB = 34, 247
 # With an index entry for each record, a segment of 46 MB has the indexes of a default segment of 1 GiB.
@@ -128,27 +130,47 @@ def deletions(data: Path, partitions: int) -> Iterator[Round]:
 
 
 def retention(data: Path, segments: int) -> Iterator[Round]:
-    """One run of retention that deletes all closed segments of a log. Both rename the files, and would remove them later."""
+    """One run of retention that deletes all closed segments of a log. The time includes the removal of their files."""
     written, logs = data / "written", data / "logs"
     rolls: list[tuple[object, ...]] = [("append", 4, RECORDS, YESTERDAY_MS), ("roll",)]
-    write_log(written, [*rolls * segments, ("append", 1, RECORDS, NOW_MS)], "klog.defaults=kafka")
+    write_log(written, [*rolls * segments, ("append", 1, RECORDS, NOW_MS)], DEFAULT_RULES)
 
     def milliseconds(engine: Engine) -> float:
         shutil.copytree(written, logs)
         os.sync()
-        engine.open(logs, "log.retention.ms=3600000")
+        # By default, klog removes the files of a log with a limit at once, and Kafka a minute later.
+        engine.open(logs, "log.retention.ms=3600000", DEFAULT_RULES if engine.name == "klog" else "log.file.delete.delay.ms=0")
         retained = engine.run("retain")
+        left = len(list(logs.glob("t-0/*.log*")))
         engine.run("close")
         shutil.rmtree(logs)
-        if retained.reply != segments:
-            raise SystemExit(f"retention deleted {retained.reply} segments instead of {segments}")
+        if (retained.reply, left) != (segments, 1):
+            raise SystemExit(f"retention deleted {retained.reply} of {segments} segments, and left {left} files")
         return retained.wall_ms
+
+    def floor_milliseconds() -> float:
+        """Removes the same files, and syncs their directory once."""
+        shutil.copytree(written, logs)
+        os.sync()
+        active = max(logs.glob("t-0/*.log")).stem
+        files = sorted(file for file in logs.glob("t-0/0*") if file.stem < active)
+        directory = os.open(logs / "t-0", os.O_RDONLY)
+        began = time.perf_counter()
+        for file in files:
+            file.unlink()
+        os.fsync(directory)
+        seconds = time.perf_counter() - began
+        os.close(directory)
+        shutil.rmtree(logs)
+        return seconds * 1e3
 
     with Engine("klog") as klog, Engine("Kafka") as kafka:
         # This loads and compiles Kafka's classes.
         milliseconds(kafka)
         for _ in range(ROUNDS):
-            yield f"retention of {segments} segments, ms / Kafka", milliseconds(klog), milliseconds(kafka)
+            own = milliseconds(klog)
+            yield f"retention of {segments} segments, ms / Kafka", own, milliseconds(kafka)
+            yield f"retention of {segments} segments, ms / floor", own, floor_milliseconds()
 
 
 def recovery(data: Path, partitions: int) -> Iterator[Round]:

@@ -122,7 +122,11 @@ def all_parts(records: int) -> dict[str, Part]:
         "retention": Part(
             with_kafka,
             [partial(directories.retention, segments=count) for count in (1, 10, 1000)],
-            {f"retention of {count} segments, ms / Kafka": 2 for count in (1, 10, 1000)},
+            {
+                f"retention of {count} segments, ms / {other}": target
+                for count in (1, 10, 1000)
+                for other, target in (("Kafka", 2), ("floor", 0.8))
+            },
         ),
         "recovery": Part(
             ["c"],

@@ -10,6 +10,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Properties;
+import java.util.concurrent.Phaser;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.compress.Compression;
 import org.apache.kafka.common.record.TimestampType;
@@ -32,7 +33,8 @@ public final class KafkaEngine {
     /** No periodic task runs during a benchmark. */
     private static final int DAY_MS = 86_400_000;
     private static final int FETCH_BYTES = 1 << 20;
-    private static final KafkaScheduler SCHEDULER = new KafkaScheduler(2);
+    private static final int SCHEDULER_THREADS = 2;
+    private static final KafkaScheduler SCHEDULER = new KafkaScheduler(SCHEDULER_THREADS);
     private static final List<UnifiedLog> LOGS = new ArrayList<>();
     private static LogManager manager;
 
@@ -79,7 +81,9 @@ public final class KafkaEngine {
                 return LOGS.get(0).fetchOffsetByTimestamp(numbers[0], Optional.empty()).timestampAndOffsetOpt().get().offset;
             }
             case "retain" -> {
-                return LOGS.get(0).deleteOldSegments();
+                int deleted = LOGS.get(0).deleteOldSegments();
+                awaitScheduledTasks();
+                return deleted;
             }
             case "heap" -> {
                 System.gc();
@@ -118,5 +122,14 @@ public final class KafkaEngine {
                 throw new IllegalStateException("the fetch is short");
             }
         }
+    }
+
+    /** Waits until both threads of the scheduler have run the tasks that are due, which remove the files of deleted segments. */
+    private static void awaitScheduledTasks() {
+        Phaser arrivals = new Phaser(SCHEDULER_THREADS + 1);
+        for (int i = 0; i < SCHEDULER_THREADS; i++) {
+            SCHEDULER.scheduleOnce("arrive", arrivals::arriveAndAwaitAdvance);
+        }
+        arrivals.arriveAndAwaitAdvance();
     }
 }
