@@ -287,19 +287,7 @@ impl Pusher<'_> {
         // It may also have sent another state, or a take-over may have ended.
         self.refusal(&ledger, &source)?.map_or(Ok(()), Err)?;
         let baseline = self.check_replacement(&ledger, &source, lacks_timers)?;
-        self.resume(&known, &mut streams)?;
-        self.check_retention(&mut streams, &configs);
-        resume::warn(&streams, self.args.connect.follow);
-        set_aside(&mut streams, &mut stuck);
-        for text in streams
-            .iter()
-            .flat_map(|stream| &stream.problems.stale_keys)
-        {
-            self.misses.report(text);
-        }
-        if !has_topic(&streams) {
-            fail_with(stuck.values())?;
-        }
+        self.resume_usable(&known, &configs, &mut streams, &mut stuck)?;
         let mut omitted = Stuck::new();
         let latest = ledger.latest_state(&source);
         if self.sends_states {
@@ -341,6 +329,29 @@ impl Pusher<'_> {
             budget: TRANSACTION_BYTES_MIN,
             age: Stopwatch::start(),
         })
+    }
+
+    /// Resumes the streams, and moves those that cannot continue to `stuck`. Fails if no topic is left.
+    fn resume_usable(
+        &mut self,
+        known: &Known<'_>,
+        configs: &BTreeMap<String, TopicConfig>,
+        streams: &mut Vec<Stream>,
+        stuck: &mut Stuck,
+    ) -> Outcome<()> {
+        self.resume(known, streams)?;
+        self.check_retention(streams, configs);
+        resume::warn(streams, self.args.connect.follow);
+        set_aside(streams, stuck);
+        for stream in streams.iter() {
+            for text in &stream.problems.stale_keys {
+                self.misses.report(text);
+            }
+        }
+        if !has_topic(streams) {
+            fail_with(stuck.values())?;
+        }
+        Ok(())
     }
 
     /// Fails if the directory may not push as its source.
