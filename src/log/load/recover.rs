@@ -136,10 +136,20 @@ impl Loader<'_> {
             Some(lost) => Some(self.allow_truncation(&segment, limit, lost)?),
             None => None,
         };
-        // Delete the outdated snapshots. If the log continues after this segment, delete only those up to `limit`. The later segments keep
-        // theirs for now: loading may still fail, or may need them to salvage a segment.
         let last_base = self.segments.last().map(|last| last.base_offset());
         let continues = truncation.is_none() && last_base > Some(base);
+        // A flushed segment that is recovered only for its indexes is not in the list yet. If it is intact, the later snapshots stay valid.
+        // They may be the only ones that know the producers of deleted segments.
+        let keeps_snapshots = truncation.is_none()
+            && last_base < Some(base)
+            && limit < Offset::MAX
+            && !self.options.config.rules.follows_kafka;
+        let has_next_snapshot = keeps_snapshots && self.outdated_snapshots.contains(&limit);
+        if keeps_snapshots {
+            self.outdated_snapshots.clear();
+        }
+        // Delete the outdated snapshots. If the log continues after this segment, delete only those up to `limit`. The later segments keep
+        // theirs for now: loading may still fail, or may need them to salvage a segment.
         let delete_upto = if continues { limit } else { Offset::MAX };
         while let Some(&offset) = self.outdated_snapshots.first()
             && offset <= delete_upto
@@ -166,8 +176,10 @@ impl Loader<'_> {
         // `is_synced` means that the scan has skipped its own sync of the file.
         let needs_sync = verified.is_synced || !keeps_all_data;
         let (writer, recovery) = segment.accept(verified, &aborted)?;
-        self.snapshot_recovered(&mut producers, limit)?;
-        self.snapshots = Some(producers.into_snapshots());
+        if !has_next_snapshot {
+            self.snapshot_recovered(&mut producers, limit)?;
+        }
+        self.snapshots = (!keeps_snapshots).then(|| producers.into_snapshots());
         if let Some(progress) = progress {
             progress.segment_done();
         }
