@@ -51,6 +51,22 @@ fn every_partition_closes_a_segment_before_the_first_refusal() {
 }
 
 #[test]
+fn one_busy_partition_among_many_has_large_segments() {
+    for rule in ["refuse", "delete"] {
+        let manager = open(&limited(("klog.on.full", rule)), &disk());
+        let logs = partitions(&manager, 64);
+        for log in &logs {
+            put(log, 0, 1).unwrap();
+        }
+        while logs[0].size_bytes() < LIMIT / 2 {
+            put(&logs[0], 0, RECORD_BYTES).unwrap();
+        }
+        let segments = logs[0].segments().len();
+        assert!(segments < 40, "{rule}: {segments} segments");
+    }
+}
+
+#[test]
 fn the_background_frees_space_before_an_append_needs_it() {
     let (home, disk) = (limited(("klog.on.full", "delete")), disk());
     let manager = Arc::new(open(&home, &disk));
@@ -69,7 +85,7 @@ fn the_background_frees_space_before_an_append_needs_it() {
     }
     let _threads = Background::start(&manager, Arc::default()).unwrap();
     put(&logs[0], 0, 1).unwrap();
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     while du(&disk) > near_limit - LIMIT / 128 {
         assert!(Instant::now() < deadline, "nothing was freed");
         std::thread::sleep(Duration::from_millis(5));

@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::format::names::SegmentFileKind::{OffsetIndex, Snapshot, TimeIndex, TxnIndex};
 use crate::io::OpenMode;
 use crate::log::marker_file;
-use crate::log::writer::{Roll, RollStep, RolledSegment, WriterGuard};
+use crate::log::writer::{RollStep, RolledSegment, WriterGuard};
 use crate::segment::{Segment, path_of, sync_if_exists};
 use crate::types::Offset;
 
@@ -88,10 +88,18 @@ impl Flusher {
 
     /// Completes the rolls whose records are synced.
     pub(crate) fn complete_rolls(&self) -> Result<()> {
-        let flush = self.lock();
-        // The close completes them itself.
-        if self.local.check_open().is_ok() {
-            flush.sync_rolled(Offset::ZERO)?;
+        // The flush lock is released after each roll, because an append may be waiting for it.
+        let count = self.writer.lock().sync_state().incomplete().len();
+        for left in (0..count).rev() {
+            let flush = self.lock();
+            // The close completes them itself.
+            if self.local.check_open().is_err() {
+                break;
+            } else if left > 0 {
+                flush.sync_files_of_next_roll()?;
+            } else {
+                flush.sync_rolled(Offset::ZERO)?;
+            }
         }
         Ok(())
     }
@@ -182,16 +190,18 @@ impl<'a> FlushGuard<'a> {
     pub(crate) fn sync_rolled(&self, upto: Offset) -> Result<WriterGuard<'a>> {
         loop {
             let mut writer = self.sync_rolled_records(upto)?;
-            let incomplete = Vec::from(writer.sync_state().incomplete().clone());
-            let Some(end) = incomplete.last().map(|last| last.end) else {
+            let incomplete = writer.sync_state().incomplete();
+            let Some((end, count)) = incomplete.back().map(|last| (last.end, incomplete.len()))
+            else {
                 return Ok(writer);
             };
             let needs_names = writer.sync_state().has_unsynced_name_below(end.next());
             drop(writer);
             self.local.check_has_dir()?;
-            self.complete(&incomplete, end, needs_names)
+            while self.sync_files_of_next_roll()? {}
+            self.advance_marker(end, needs_names)
                 .map_err(|e| self.record_failure(e))?;
-            self.writer.lock().rolls_completed(incomplete.len());
+            self.writer.lock().rolls_completed(count);
         }
     }
 
@@ -242,17 +252,30 @@ impl<'a> FlushGuard<'a> {
         Ok(())
     }
 
-    /// Syncs the indexes and snapshots of these rolls, and then advances the roll marker to `end`. A deleted segment has no files left.
-    fn complete(&self, rolls: &[Roll], end: Offset, needs_names: bool) -> Result<()> {
-        let (fs, dir) = (self.local.fs(), self.local.dir());
-        for roll in rolls {
-            for kind in [OffsetIndex, TimeIndex, TxnIndex] {
-                sync_if_exists(fs, &path_of(&dir, roll.base, kind))?;
-            }
-            if !roll.has_synced_snapshot {
-                sync_if_exists(fs, &path_of(&dir, roll.end, Snapshot))?;
-            }
+    /// Syncs the indexes and the snapshot of the oldest incomplete roll that lacks that. Returns false if there is none.
+    fn sync_files_of_next_roll(&self) -> Result<bool> {
+        let mut writer = self.writer.lock();
+        let Some(&mut roll) = writer.sync_state().first_with_unsynced_files() else {
+            return Ok(false);
+        };
+        drop(writer);
+        self.local.check_has_dir()?;
+        let dir = self.local.dir();
+        let indexes = [OffsetIndex, TimeIndex, TxnIndex].map(|kind| path_of(&dir, roll.base, kind));
+        let snapshot = (!roll.has_synced_snapshot).then(|| path_of(&dir, roll.end, Snapshot));
+        for path in indexes.into_iter().chain(snapshot) {
+            // A deleted segment has no files left.
+            sync_if_exists(self.local.fs(), &path).map_err(|e| self.record_failure(e))?;
         }
+        // Only the holder of the flush lock changes the incomplete rolls, so this is the same one.
+        if let Some(roll) = self.writer.lock().sync_state().first_with_unsynced_files() {
+            roll.has_synced_files = true;
+        }
+        Ok(true)
+    }
+
+    /// Advances the roll marker to `end`.
+    fn advance_marker(&self, end: Offset, needs_names: bool) -> Result<()> {
         if needs_names {
             self.sync_dir()?;
         }

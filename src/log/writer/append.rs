@@ -363,15 +363,17 @@ impl WriterGuard<'_> {
         let state = &mut *self.state;
         let rolling_timestamp = state.active.rolling_timestamp()?;
         let active = state.active.segment();
+        let (size_bytes, incoming_bytes) = (active.size_bytes(), stamped.bytes.len() as u64);
+        let mut roll_bytes = state.limits.roll_bytes(config);
+        if size_bytes + incoming_bytes > roll_bytes && roll_bytes < config.roll_bytes().into() {
+            roll_bytes = roll_bytes.max(state.derived.busy_roll_bytes(config, self.published));
+        }
         let input = RollInput {
             base_offset: active.base_offset(),
-            size_bytes: active.size_bytes(),
+            size_bytes,
             // An append that is larger than the roll size must still fit into an empty segment.
-            max_size_bytes: state
-                .limits
-                .roll_bytes(config)
-                .max(stamped.bytes.len() as u64),
-            incoming_bytes: stamped.bytes.len() as u64,
+            max_size_bytes: roll_bytes.max(incoming_bytes),
+            incoming_bytes,
             incoming_last_offset: stamped.last_offset(),
             incoming_max_timestamp: stamped.max_timestamp(),
             max_age_ms: config.max_segment_ms().saturating_sub(state.roll_jitter_ms),

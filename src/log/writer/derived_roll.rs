@@ -55,6 +55,19 @@ impl DerivedRoll {
         self.loaded_below = self.loaded_below.min(base);
         self.closed = None;
     }
+
+    fn closed_segments(&mut self, published: &Published) -> ClosedSegments {
+        match self.closed {
+            Some(closed) if closed.log_start == published.start_offset() => closed,
+            _ => *self.closed.insert(ClosedSegments::of(published)),
+        }
+    }
+
+    /// An eighth of the log. A directory's limit sizes the segments as if all logs were equally busy, and a busier one may roll here instead.
+    #[inline(never)]
+    pub(super) fn busy_roll_bytes(&mut self, config: &LogConfig, published: &Published) -> u64 {
+        (self.closed_segments(published).bytes / 8).min(config.roll_bytes().into())
+    }
 }
 
 impl State {
@@ -68,10 +81,7 @@ impl State {
         published: &Published,
     ) -> bool {
         if config.rules.derives_roll_size {
-            let closed = match self.derived.closed {
-                Some(closed) if closed.log_start == published.start_offset() => closed,
-                _ => *self.derived.closed.insert(ClosedSegments::of(published)),
-            };
+            let closed = self.derived.closed_segments(published);
             let grown = config.grown_roll_bytes(closed.count, closed.bytes);
             if grown > input.max_size_bytes {
                 let allowed = self.limits.space().roll_bytes(config.deletes_when_full());

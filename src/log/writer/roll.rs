@@ -167,6 +167,7 @@ impl WriterGuard<'_> {
             end: base,
             checkpoint_limit: claimed.max(segment.base_offset()),
             has_synced_snapshot: snapshot.is_some(),
+            has_synced_files: false,
         };
         self.state.sync.roll_deferred(RolledSegment {
             roll,

@@ -103,6 +103,8 @@ pub(crate) struct Roll {
     pub(super) checkpoint_limit: Offset,
     /// Whether the producer snapshot at `end` is synced with the records.
     pub(crate) has_synced_snapshot: bool,
+    /// Whether that snapshot and the indexes are synced, so that only the marker is left.
+    pub(crate) has_synced_files: bool,
 }
 
 /// A segment whose roll was deferred, and whose records are not synced yet.
@@ -327,6 +329,12 @@ impl SyncState {
     /// Returns the rolls that have only their records synced, oldest first.
     pub(crate) fn incomplete(&self) -> &VecDeque<Roll> {
         &self.incomplete
+    }
+
+    /// Returns the oldest of those rolls whose files are not synced yet.
+    pub(crate) fn first_with_unsynced_files(&mut self) -> Option<&mut Roll> {
+        let mut incomplete = self.incomplete.iter_mut();
+        incomplete.find(|roll| !roll.has_synced_files)
     }
 
     pub(super) fn oldest_completed(&mut self, count: usize) {
