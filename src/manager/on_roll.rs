@@ -127,11 +127,9 @@ impl OnRoll {
         let config = log.config();
         let has_limit = config.cleanup_policy.delete
             && (config.retention_bytes.is_some() || config.retention_ms.is_some());
-        let segments = log.segments();
-        let has_deleted_segment = segments.from_floor(log.start_offset()).len() < segments.len();
         self.runs_upkeep
             && config.retains_on_roll()
-            && (has_limit || has_deleted_segment)
+            && (has_limit || log.has_segment_below_start() || is_emptied(log))
             && !self.is_unopened(log)
     }
 
@@ -144,7 +142,8 @@ impl OnRoll {
         }
         // Deleted files count against the limit on the disk, and the background thread may not have removed them yet.
         let removed = log.remove_due(TimestampMs(i64::MAX)).map(drop);
-        let retained = if log.config().needs_retention_at(log.size_bytes()) {
+        // Another record would keep an emptied active segment from being deleted.
+        let retained = if log.config().needs_retention_at(log.size_bytes()) || is_emptied(log) {
             self.retention.run(log, Trigger::Urgent).map(drop)
         } else if self.cleaning.has_threads() {
             self.requested.lock().insert(log.partition().clone());
@@ -213,6 +212,11 @@ impl OnRoll {
             });
         }
     }
+}
+
+/// Whether the log has only deleted records.
+fn is_emptied(log: &Log) -> bool {
+    log.start_offset() == log.end_offset() && log.size_bytes() > 0
 }
 
 impl LogListener for OnRoll {

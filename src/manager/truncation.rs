@@ -161,8 +161,11 @@ impl Truncations {
     pub(crate) fn delete_records(&self, log: &Arc<Log>, before: Offset) -> Result<Offset> {
         let (high_watermark, start) = (log.high_watermark(), log.start_offset());
         let target = log.deletion_target(before);
+        // Retention raises the log start offset before its deletion is durable, and that may be running or may have failed.
+        let is_deleted =
+            target <= start && (target <= Offset::ZERO || !log.has_segment_below_start());
         // Neither case needs a checkpoint: the log has nothing to delete, or returns the error for an offset out of range.
-        if target <= start || target > high_watermark {
+        if is_deleted || target > high_watermark {
             return log.delete_records(before);
         }
         let raised = log.spilling(|| match self.raise_starts(&[(log, target)]) {

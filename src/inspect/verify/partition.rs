@@ -15,7 +15,7 @@ use crate::format::names::{FileState, QUARANTINE_DIR, SegmentFile, SegmentFileKi
 use crate::format::{group_file, partition_metadata};
 use crate::inspect::view::Facts;
 use crate::io::{DirEntry, EntryKind, FileSystem};
-use crate::log::read_writer_history;
+use crate::log::{manifest_file, read_writer_history};
 use crate::segment::path_of;
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TopicPartition};
@@ -111,6 +111,8 @@ pub(super) fn check(
     // Logs of old formats have none.
     let epochs = cache.clone().filter(|cache| !cache.is_empty());
     let mut walk = Walk::new(first, epochs, *known, read_writer_history(fs, dir)?);
+    // The deletion of many segments stores its log start offset only in the manifest.
+    walk.log_start = walk.log_start.max(manifest_file::read(fs, dir)?.log_start);
     for (i, base) in bases.iter().enumerate() {
         let next = bases.get(i + 1).copied();
         let rank = match next {

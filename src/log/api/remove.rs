@@ -87,6 +87,13 @@ impl Log {
         self.delete_closed(self.start_offset(), truncations, Removal::Delayed)
     }
 
+    /// Whether a closed segment has only deleted records.
+    pub(crate) fn has_segment_below_start(&self) -> bool {
+        let start = self.start_offset();
+        let segments = self.segments();
+        segments.from_floor(start).len() < segments.len()
+    }
+
     /// Fails if the log is read-only, closed or deleted.
     pub(crate) fn check_changeable(&self) -> Result<()> {
         self.local.check_changeable()

@@ -17,11 +17,13 @@ use once_cell::race::OnceBox;
 use super::Remover;
 use crate::error::Result;
 use crate::format::manifest::{FILE, Manifest};
+use crate::format::names::SegmentFileKind;
 use crate::io::sync::{Mutex, MutexGuard};
 use crate::io::{
-    Request, remove_file_if_exists, replace_file_unsynced, replace_file_without_dir_sync,
+    Request, exists, remove_file_if_exists, replace_file_unsynced, replace_file_without_dir_sync,
 };
 use crate::log::manifest_file;
+use crate::segment::path_of;
 use crate::types::Offset;
 
 /// How often the file is checked although there is no new segment. Another program may have removed it.
@@ -214,7 +216,9 @@ impl Remover {
         let mut manifest = stored.clone();
         if let Some(&first) = current.segments.keys().next() {
             manifest.catch_up(first);
-            manifest.may_lag &= !is_closing;
+            // If another program has removed the oldest segment, the lag must not hide that from a backup.
+            let oldest = path_of(&dir, first, SegmentFileKind::Log);
+            manifest.may_lag = manifest.may_lag && !is_closing && exists(fs, &oldest)?;
         }
         manifest.segments.extend(current.segments);
         manifest.log_start = manifest.log_start.max(current.log_start);

@@ -54,7 +54,7 @@ impl Remover {
         read_ages(ages, kept, config, facts.now, age_max_ms)?;
         match retention_verdict(&segments, &facts).by_age.held_by {
             Some(Holder::Group) if !has_read_position => {
-                facts.first_unconsumed = first_unconsumed()
+                facts.first_unconsumed = first_unconsumed();
             }
             Some(Holder::DeadJob) => facts.first_dead_job = first_dead_job(),
             _ => {}

@@ -1,9 +1,12 @@
 //! A *ring* is a log that deletes a segment for each one that it rolls. What that costs, and what a crash leaves of it.
 
-use klog::unstable::io::sim::OpKind;
+use std::path::PathBuf;
+
+use klog::unstable::inspect::Selection;
+use klog::unstable::io::sim::{Fault, OpKind};
 use klog::{
-    AppendOptions, FindingKind, Log, Manager, Offset, Pass, ProducerId, ProducerStamp, SimFs,
-    TimeTarget, TimestampMs, TopicPartition,
+    AppendOptions, FileSystem, FindingKind, Log, Manager, Offset, Pass, ProducerId, ProducerStamp,
+    SimFs, TimeTarget, TimestampMs, TopicPartition,
 };
 
 use super::{Machine, below, fill, for_seeds, log, offsets, record};
@@ -155,6 +158,100 @@ fn a_ring_remembers_the_producer_of_a_deleted_batch_after_any_crash() {
     });
 }
 
+fn file_of(base: Offset, suffix: &str) -> PathBuf {
+    format!("{DIR}/t-0/{:020}.{suffix}", base.0).into()
+}
+
+fn is_intact(machine: &Machine) -> bool {
+    let verdict = Selection::new(vec![DIR.into()], Vec::new()).verify(&machine.disk);
+    !verdict.unwrap().is_damaged()
+}
+
+/// A deletion removes the indexes first, and a log with many producers keeps only its newest snapshots.
+#[test]
+fn a_missing_index_costs_no_producer() {
+    for is_killed in [false, true] {
+        let machine = Machine::new();
+        machine.disk.set_time(machine.now());
+        let manager = machine.open(&ring(1000));
+        let ring = log(&manager, 0);
+        let sent = send(&ring);
+        fill(&ring, 30);
+        ring.flush().unwrap();
+        manager.checkpoint().unwrap();
+        if is_killed {
+            manager.abandon();
+        } else {
+            manager.close().unwrap();
+        }
+        let first = ring.start_offset();
+        assert!(first > sent);
+        for suffix in ["index", "snapshot"] {
+            machine.disk.remove_file(&file_of(first, suffix)).unwrap();
+        }
+        assert_eq!(send(&log(&reopen(&machine, ""), 0)), sent);
+    }
+}
+
+#[test]
+fn deleting_records_is_durable_after_retention_has_failed() {
+    let machine = Machine::new();
+    long_log(&machine, 4);
+    let manager = machine.open(&ring(750));
+    let log = manager.log(&TopicPartition::new("t", 0)).unwrap();
+    let fault = Fault::once(OpKind::Remove, ".index", libc::EMFILE);
+    machine.disk.inject(fault);
+    manager.retain(&log, Pass::Apply).unwrap_err();
+    let start = log.start_offset();
+    assert!(start > Offset::ZERO);
+    manager.delete_records(&log, start).unwrap();
+    let killed = Machine::at(machine.disk.after_kill(), machine.now());
+    let reader = Manager::open(killed.read_only()).unwrap();
+    assert_eq!(reader.logs()[0].start_offset(), start);
+}
+
+#[test]
+fn a_running_ring_reveals_within_a_minute_that_its_oldest_segment_was_removed() {
+    let machine = Machine::new();
+    let manager = machine.open(&ring(1000));
+    let ring = log(&manager, 0);
+    let pass_a_minute = || {
+        machine.clock.advance(60_000);
+        manager.run(klog::Task::Retention).unwrap();
+    };
+    for _ in 0..2 {
+        fill(&ring, 20);
+        ring.flush().unwrap();
+        pass_a_minute();
+    }
+    assert!(is_intact(&machine));
+    for suffix in ["log", "index", "timeindex"] {
+        let file = file_of(ring.start_offset(), suffix);
+        machine.disk.remove_file(&file).unwrap();
+    }
+    pass_a_minute();
+    assert!(!is_intact(&machine));
+}
+
+#[test]
+fn an_emptied_log_frees_its_space_at_the_close_or_the_first_append() {
+    for is_killed in [false, true] {
+        let machine = Machine::new();
+        let mut manager = machine.open("");
+        fill(&log(&manager, 0), 10);
+        log(&manager, 0).flush().unwrap();
+        let deleted = manager.delete_records(&log(&manager, 0), Offset(10));
+        assert_eq!(deleted.unwrap(), Offset(10));
+        if is_killed {
+            manager.abandon();
+            manager = machine.open("");
+            fill(&log(&manager, 0), 1);
+        }
+        manager.close().unwrap();
+        assert!(machine.disk.stat(&file_of(Offset(0), "log")).is_err());
+    }
+}
+
 /// A log without a limit, with `segments` closed segments of two records.
 fn long_log(machine: &Machine, segments: i64) {
     let manager = machine.open(SMALL_SEGMENTS);
@@ -192,6 +289,7 @@ fn no_crash_in_the_deletion_of_many_segments_leaves_a_gap_or_an_alarm() {
         long_log(&machine, segments);
         let crashes = machine.crashes_during(random, || lower_the_limit(&machine).abandon());
         for crashed in &crashes {
+            assert!(is_intact(crashed));
             let left = log(&reopen(crashed, ""), 0);
             assert_eq!(left.end_offset().0, 2 * segments + 1);
             assert!(left.size_bytes() >= 500);
