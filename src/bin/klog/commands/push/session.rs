@@ -344,7 +344,7 @@ impl Pusher<'_> {
         resume::warn(streams, self.args.connect.follow);
         set_aside(streams, stuck);
         for stream in streams.iter() {
-            for text in &stream.problems.stale_keys {
+            if let Some(text) = &stream.problems.stale_keys {
                 self.misses.report(text);
             }
         }
