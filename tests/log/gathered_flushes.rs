@@ -103,11 +103,15 @@ fn each_of_many_is_told_that_the_sync_failed() {
     let errors = run(&log, 1, |_| ());
     // Those that flush when there is nothing to be flushed have nothing to fear.
     assert!(errors.len() >= THREADS - THREADS / 8, "{}", errors.len());
-    assert!(
-        errors
-            .iter()
-            .all(|e| e.took_dir_offline() || e.kind() == ErrorKind::DirOffline)
-    );
+    for error in &errors {
+        // A record that was written before the failure may be stored, which DIR_OFFLINE would deny.
+        let is_unknown = error.kind() == ErrorKind::KafkaStorage;
+        assert!(
+            is_unknown || error.kind() == ErrorKind::DirOffline,
+            "{error}"
+        );
+    }
+    assert!(errors.iter().any(klog::Error::took_dir_offline));
     assert_eq!(disk.counts().syncs, syncs + 1, "a sync was tried again");
     assert_eq!(log.recovery_point(), before);
     assert!(manager.close().is_err());

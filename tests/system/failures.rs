@@ -70,7 +70,9 @@ fn retention_continues_after_a_failure_and_retries() {
         (OpKind::Read, libc::EIO, "log"),
         (OpKind::Remove, libc::EIO, "index"),
     ] {
-        let (home, disk) = (home().set("file.delete.delay.ms", 0), SimFs::new());
+        // Without a delay, files are removed under their own names.
+        let delay_ms = i64::from(kind == OpKind::Rename);
+        let (home, disk) = (home().set("file.delete.delay.ms", delay_ms), SimFs::new());
         let manager = open(&home, &disk);
         for name in ["t-0", "t-1"] {
             fill_segments(&log(&manager, name), 3);
@@ -79,9 +81,9 @@ fn retention_continues_after_a_failure_and_retries() {
         disk.inject(always(kind, &file, errno));
         home.clock.advance(2 * HOUR);
         let retain = || {
-            manager
-                .retain_all(Pass::Apply)
-                .and(manager.run(Task::DeleteFiles))
+            let retained = manager.retain_all(Pass::Apply);
+            home.clock.advance(delay_ms);
+            retained.and(manager.run(Task::DeleteFiles))
         };
         assert_eq!(retain().unwrap_err().os_errno(), Some(errno));
         assert_eq!(count_files(&disk, "t-1/0000000000000000000"), 0);
