@@ -30,8 +30,8 @@ const LOGS_PER_READ: usize = 64;
 const ATTEMPTS_MAX: usize = 20;
 /// How often the instant is chosen again because a segment was removed before it was opened.
 const INSTANTS_MAX: usize = 5;
-/// The same for a segment that was compacted, which a busy queue does far more often.
-const COMPACTIONS_MAX: usize = 50;
+/// The same in a store. A busy queue deletes and compacts segments far more often, and a restore would lack their jobs.
+const STORE_INSTANTS_MAX: usize = 50;
 
 pub(super) type Bounds = BTreeMap<TopicPartition, Bound>;
 
@@ -230,12 +230,16 @@ impl Sources<'_> {
     /// Chooses the instant that the copies show, and holds the files of the logs.
     fn fix_instant(&mut self, findings: &mut Vec<Finding>) -> Result<()> {
         let mut shortened = Vec::new();
-        for attempt in 1..=COMPACTIONS_MAX {
+        for attempt in 1..=STORE_INSTANTS_MAX {
             shortened = self.try_instant()?;
-            if (shortened.is_empty() || attempt >= INSTANTS_MAX) && !self.is_held_compacted()? {
+            self.is_overtaken = shortened
+                .iter()
+                .any(|(_, log)| self.listings.contains_key(log));
+            let is_final = shortened.is_empty() || attempt >= INSTANTS_MAX && !self.is_overtaken;
+            if is_final && !self.is_held_compacted()? {
                 break;
             }
-            if attempt < COMPACTIONS_MAX {
+            if attempt < STORE_INSTANTS_MAX {
                 self.list_stores()?;
             }
         }

@@ -65,7 +65,7 @@ pub(super) struct Sources<'a> {
     pub(super) bounds: Option<Bounds>,
     /// The segments of a store's logs from before the committed offsets were read.
     pub(super) listings: BTreeMap<TopicPartition, Listing>,
-    /// Whether a queue was compacted after that, and so may lack a record that those offsets show as unfinished.
+    /// Whether a queue was compacted or shortened after that, and so may lack a record that those offsets show as unfinished.
     pub(super) is_overtaken: bool,
 }
 
