@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use klog::{Background, Log};
+use klog::{AppendOptions, Background, BatchBuilder, Log, ProducerId, ProducerStamp};
 
 use crate::guarantees::{LIMIT, limited, partitions, put};
 use crate::limits::{commit, disk, du};
@@ -64,6 +64,36 @@ fn one_busy_partition_among_many_has_large_segments() {
         let segments = logs[0].segments().len();
         assert!(segments < 40, "{rule}: {segments} segments");
     }
+}
+
+/// Dropping the old snapshots would take a checkpoint for each log, while the writers wait.
+#[test]
+fn a_producer_in_each_partition_costs_no_checkpoint_at_the_limit() {
+    let disk = disk();
+    let manager = open(&limited(("klog.on.full", "delete")), &disk);
+    let logs = partitions(&manager, 16);
+    for log in &logs {
+        let options = AppendOptions {
+            producer: Some(ProducerStamp {
+                id: ProducerId(7),
+                epoch: 0,
+                base_sequence: 0,
+                is_transactional: false,
+            }),
+            ..AppendOptions::default()
+        };
+        let mut builder = BatchBuilder::new();
+        builder.push(log.now(), None, None, [].into_iter()).unwrap();
+        log.append(&mut builder, &options).unwrap();
+    }
+    disk.start_trace();
+    for log in logs.iter().cycle().take(6000) {
+        put(log, 0, RECORD_BYTES).unwrap();
+    }
+    assert!(logs.iter().all(|log| log.start_offset().0 > 0));
+    let mut operations = disk.trace();
+    operations.retain(|op| op.path.to_string_lossy().contains("recovery-point"));
+    assert!(operations.is_empty(), "{operations:?}");
 }
 
 #[test]

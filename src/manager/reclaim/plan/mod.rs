@@ -215,9 +215,9 @@ impl Planner<'_> {
         self.state.is_rewriting.then_some(Plan::Wait)
     }
 
-    /// Old producer snapshots must not cost a deleting topic its records.
+    /// Old producer snapshots must not cost a deleting topic more than an eighth of the limit. Dropping them takes a checkpoint for each log.
     fn drop_many_snapshots(&self) -> Option<Plan> {
-        self.drop_snapshots(self.budget.segment_bytes() / 2)
+        self.drop_snapshots(self.budget.scale() / 8)
     }
 
     /// Compacts a segment of a queue. This writes no more than it frees, or keeps finished jobs from costing a ring more than an eighth of

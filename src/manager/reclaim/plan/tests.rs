@@ -146,7 +146,7 @@ fn each_step_prevents_a_worse_outcome() {
             loses,
         ),
         (
-            ring().log(|log| log.slack.snapshots = 600 * KIB),
+            ring().log(|log| log.slack.snapshots = 2 * SEGMENT_BYTES),
             "DropSnapshots",
             loses,
         ),
