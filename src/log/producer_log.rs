@@ -452,7 +452,12 @@ impl ProducerLog {
             self.map_end = range.start;
         } else if self.map_end != range.end {
             // The state in memory is for another offset. Start again from a snapshot.
-            self.producers.clear();
+            if self.snapshots.is_empty() && range.uses_first_snapshot {
+                // The old snapshots may have been dropped for their space. Only the memory then knows the producers of deleted batches.
+                self.producers.keep_only_below(range.start);
+            } else {
+                self.producers.clear();
+            }
             self.load_newest(range, shutdown, notes)?;
         } else {
             self.raise_start(range.start, range);

@@ -194,6 +194,28 @@ fn a_missing_index_costs_no_producer() {
 }
 
 #[test]
+fn a_truncation_costs_no_producer_after_the_old_snapshots_were_dropped() {
+    let machine = Machine::new();
+    machine.disk.set_time(machine.now());
+    let manager = machine.open(&ring(1000));
+    let ring = log(&manager, 0);
+    let sent = send(&ring);
+    fill(&ring, 30);
+    manager.close().unwrap();
+    for segment in ring.segments().iter() {
+        let snapshot = file_of(segment.base_offset(), "snapshot");
+        machine.disk.remove_file(&snapshot).unwrap();
+    }
+    let manager = machine.open("");
+    let ring = log(&manager, 0);
+    assert!(ring.start_offset() > sent);
+    manager.truncate_to(&ring, ring.start_offset() + 3).unwrap();
+    assert_eq!(send(&ring), sent);
+    let killed = Machine::at(machine.disk.after_kill(), machine.now());
+    assert_eq!(send(&log(&reopen(&killed, ""), 0)), sent);
+}
+
+#[test]
 fn deleting_records_is_durable_after_retention_has_failed() {
     let machine = Machine::new();
     long_log(&machine, 4);
