@@ -99,6 +99,8 @@ fn delete_records_keeps_the_start_of_every_other_log() {
         let partition = random.pick(&partitions);
         let log = manager.get_or_create_log(partition, &CreateOptions::default());
         let log = log.unwrap();
+        // A log with only deleted records would lose its segment, and need no entry.
+        append_one(&log, 0);
         append_one(&log, 0);
         log.flush().unwrap();
         match random.below(20) {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::support::copying::copy;
-use klog::unstable::format::checkpoint::{self, CLEANER_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
+use klog::unstable::format::checkpoint::{self, CLEANER_FILE, RECOVERY_POINT_FILE};
 use klog::unstable::io::read_file;
 use klog::{CleanOptions, ConfigSet, CreateOptions, Manager, Pass, Task, TopicPartition};
 
@@ -63,10 +63,13 @@ fn retention_is_linear_in_partitions() {
             });
             let (done, ()) = disk.count(|| retain(&manager));
             assert!(manager.logs().iter().all(|log| log.size_bytes() == 0));
-            assert_eq!(
-                stored(&disk, "/data", LOG_START_FILE),
-                vec![3; partitions as usize]
-            );
+            let restarted = disk.after_kill().open();
+            let starts: Vec<_> = restarted
+                .logs()
+                .iter()
+                .map(|log| log.start_offset().0)
+                .collect();
+            assert_eq!(starts, vec![3; partitions as usize]);
             done
         };
         [
