@@ -273,9 +273,11 @@ impl Sources<'_> {
         }
         self.bounds = read(fs, &self.owners, list)?;
         let mut shortened = Vec::new();
+        self.starts.clear();
         for (log, bound) in self.bounds.iter().flatten() {
             // A new log started at 0. One whose start was unreadable keeps its present start, and may have lost segments.
             let start = starts.get(log).copied().unwrap_or(Some(Offset::ZERO));
+            self.starts.extend(start.map(|start| (log.clone(), start)));
             if let Some(from) = dirs.iter().position(|dir| bound.is_in(dir))
                 && let Ok(is_whole) = self.dirs[from].live.hold(log, start.unwrap_or(Offset::MAX))
                 && (!is_whole || start.is_none())

@@ -65,6 +65,8 @@ pub(super) struct Sources<'a> {
     pub(super) bounds: Option<Bounds>,
     /// The segments of a store's logs from before the committed offsets were read.
     pub(super) listings: BTreeMap<TopicPartition, Listing>,
+    /// The log start offsets from before the instant was chosen.
+    pub(super) starts: Offsets,
     /// Whether a queue was compacted or shortened after that, and so may lack a record that those offsets show as unfinished.
     pub(super) is_overtaken: bool,
 }
@@ -172,6 +174,7 @@ impl<'a> Sources<'a> {
             owners,
             bounds: None,
             listings: BTreeMap::new(),
+            starts: Offsets::new(),
             is_overtaken: false,
             started,
         };
@@ -206,15 +209,21 @@ impl<'a> Sources<'a> {
                 }
             }
             let loaded = load(view, partition, &mut self.topics, self.config);
-            let kind = loaded
-                .as_ref()
-                .ok()
-                .and_then(|(log, _)| log.config().kind());
+            let log = loaded.as_ref().ok().map(|(log, _)| log);
+            let (kind, start) = (
+                log.and_then(|log| log.config().kind()),
+                log.map(Log::start_offset),
+            );
             let outcome = reader(view, loaded)?;
             if kind == Some(TopicKind::Queue) && !self.listings.is_empty() {
                 let none = Listing::default();
                 let earlier = self.listings.get(partition).unwrap_or(&none);
-                self.is_overtaken |= view.is_compacted_since(earlier)?;
+                // A view that could not be held, or that was taken again, may start later.
+                let is_shortened = self
+                    .starts
+                    .get(partition)
+                    .is_some_and(|then| start > Some(*then));
+                self.is_overtaken |= is_shortened || view.is_compacted_since(earlier)?;
             }
             Ok(outcome)
         })

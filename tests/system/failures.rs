@@ -70,8 +70,8 @@ fn retention_continues_after_a_failure_and_retries() {
         (OpKind::Read, libc::EIO, "log"),
         (OpKind::Remove, libc::EIO, "index"),
     ] {
-        // Without a delay, files are removed under their own names.
-        let delay_ms = i64::from(kind == OpKind::Rename);
+        // Only with a delay are files renamed, and removed by their own task.
+        let delay_ms = if kind == OpKind::Read { 0 } else { 1 };
         let (home, disk) = (home().set("file.delete.delay.ms", delay_ms), SimFs::new());
         let manager = open(&home, &disk);
         for name in ["t-0", "t-1"] {
@@ -86,7 +86,7 @@ fn retention_continues_after_a_failure_and_retries() {
             retained.and(manager.run(Task::DeleteFiles))
         };
         assert_eq!(retain().unwrap_err().os_errno(), Some(errno));
-        assert_eq!(count_files(&disk, "t-1/0000000000000000000"), 0);
+        assert_eq!(count_files(&disk, "t-1/0000000000000000000"), 0, "{kind:?}");
         disk.clear_faults();
         retain().unwrap();
         assert_eq!(count_files(&disk, "t-0/0000000000000000000"), 0, "{kind:?}");

@@ -104,7 +104,7 @@ impl<'a> LiveDir<'a> {
     /// The present log start offset of a log.
     pub(crate) fn start_of(&mut self, partition: &TopicPartition) -> Result<Offset> {
         let (fs, dir) = (self.base.fs(), self.path.join(partition.to_string()));
-        let first = first_base(fs, &dir)?;
+        let first = first_offset(fs, &dir)?;
         Ok(first.max(self.log_starts.get(fs, partition)?.unwrap_or_default()))
     }
 
@@ -116,7 +116,7 @@ impl<'a> LiveDir<'a> {
             return Ok(true);
         };
         view.facts.log_start = view.facts.log_start.min(Some(start));
-        let is_whole = first_base(&*view.files, &dir)? <= start;
+        let is_whole = first_offset(&*view.files, &dir)? <= start;
         self.held.insert(dir, view);
         Ok(is_whole)
     }
@@ -248,13 +248,15 @@ impl View<'_> {
     }
 }
 
-fn first_base(fs: &dyn FileSystem, dir: &Path) -> Result<Offset> {
+/// Where a log starts by its own files. The deletion of many segments stores its new start in the manifest before it removes any.
+fn first_offset(fs: &dyn FileSystem, dir: &Path) -> Result<Offset> {
     let files = fs
         .list(dir)?
         .into_iter()
         .filter_map(|entry| SegmentFile::parse(&entry.name));
     let logs = files.filter(|file| *file == SegmentFile::live(file.offset, SegmentFileKind::Log));
-    Ok(logs.map(|file| file.offset).min().unwrap_or_default())
+    let first_base = logs.map(|file| file.offset).min().unwrap_or_default();
+    Ok(first_base.max(crate::log::manifest_file::read(fs, dir)?.log_start))
 }
 
 fn changed(path: &Path, how: &str) -> Error {
