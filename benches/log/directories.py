@@ -139,7 +139,8 @@ def retention(data: Path, segments: int) -> Iterator[Round]:
         shutil.copytree(written, logs)
         os.sync()
         # By default, klog removes the files of a log with a limit at once, and Kafka a minute later.
-        engine.open(logs, "log.retention.ms=3600000", DEFAULT_RULES if engine.name == "klog" else "log.file.delete.delay.ms=0")
+        at_once = DEFAULT_RULES if engine.name == "klog" else "log.file.delete.delay.ms=0"
+        engine.open(logs, "log.retention.ms=3600000", at_once)
         retained = engine.run("retain")
         left = len(list(logs.glob("t-0/*.log*")))
         engine.run("close")
