@@ -71,7 +71,7 @@ fn retention_continues_after_a_failure_and_retries() {
         (OpKind::Remove, libc::EIO, "index"),
     ] {
         // Only with a delay are files renamed, and removed by their own task.
-        let delay_ms = if kind == OpKind::Read { 0 } else { 1 };
+        let delay_ms = i64::from(kind != OpKind::Read);
         let (home, disk) = (home().set("file.delete.delay.ms", delay_ms), SimFs::new());
         let manager = open(&home, &disk);
         for name in ["t-0", "t-1"] {
