@@ -60,6 +60,7 @@ mod header {
         "appender.rs",
         "read.rs",
         "cursor.rs",
+        "topic_cursor.rs",
         "groups.rs",
         "view.rs",
         "table.rs",

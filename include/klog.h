@@ -35,17 +35,18 @@
  * 13. Log: more ways to append
  * 14. Log: atomic writes
  * 15. Log: cursors and views
- * 16. Log: consumer groups
- * 17. Log: tables
- * 18. Log: waiting
- * 19. Log: offsets, epochs and truncation
- * 20. Log: retention and compaction
- * 21. Log: directories and moves
- * 22. Log: verification and backup
- * 23. Log: metrics and events
- * 24. Encoding and decoding batches
- * 25. Versions
- * 26. Statuses and error flags
+ * 16. Log: reading a whole topic
+ * 17. Log: consumer groups
+ * 18. Log: tables
+ * 19. Log: waiting
+ * 20. Log: offsets, epochs and truncation
+ * 21. Log: retention and compaction
+ * 22. Log: directories and moves
+ * 23. Log: verification and backup
+ * 24. Log: metrics and events
+ * 25. Encoding and decoding batches
+ * 26. Versions
+ * 27. Statuses and error flags
  *
  * CONVENTIONS
  *
@@ -53,7 +54,7 @@
  * to the caller's klog_error, which may be null and is untouched on success. errno is unspecified after a call.
  *
  * Handles. klog_config, klog_manager, klog_log, klog_cursor, klog_view, klog_appender, klog_waiter, klog_cancel, klog_job,
- * klog_events, klog_table, klog_table_cursor, klog_write_batch and the store's handles are opaque values that can be copied;
+ * klog_events, klog_table, klog_table_cursor, klog_topic_cursor, klog_write_batch and the store's handles are opaque values that can be copied;
  * id 0 is null.
  * Close every handle that you open. Using or closing a closed handle returns KLOG_ERR_STALE_HANDLE. Handles of a closed manager
  * return KLOG_ERR_CLOSED.
@@ -885,9 +886,13 @@ typedef struct {
      */
     int64_t broker_epoch;
     /**
+     * NUL-terminated lines of KEY=VALUE, as for klog_config_load, or null. They override those of config.
+     */
+    const char *properties;
+    /**
      * Reserved; must be 0.
      */
-    uint64_t reserved[5];
+    uint64_t reserved[4];
 } klog_manager_options;
 
 /**
@@ -1011,9 +1016,13 @@ typedef struct {
      */
     uint64_t dir_len;
     /**
+     * NUL-terminated lines of KEY=VALUE, or null. They act as a config with these keys, and override those of config.
+     */
+    const char *properties;
+    /**
      * Reserved; must be 0.
      */
-    uint64_t reserved[4];
+    uint64_t reserved[3];
 } klog_log_options;
 
 /**
@@ -3976,7 +3985,164 @@ klog_status klog_view_open(klog_log log,
 klog_status klog_view_close(klog_view view);
 
 /* ==============================================================================================================
- * 16. Log: consumer groups
+ * 16. Log: reading a whole topic
+ * ============================================================================================================== */
+
+/**
+ * Options of klog_topic_cursor_open. Set struct_size; the other fields default to zero.
+ */
+typedef struct {
+    /**
+     * sizeof(klog_topic_cursor_options).
+     */
+    uint32_t struct_size;
+    /**
+     * KLOG_CURSOR_ bits.
+     */
+    uint32_t flags;
+    /**
+     * Where a partition starts unless the group has a commit: 0 for its log start offset, KLOG_OFFSET_LATEST for its end, or
+     * a time in ms since 1970 for its first record with at least that timestamp. A partition that is newer than the cursor,
+     * or than the group's commits in the topic, does not start at its end.
+     */
+    int64_t from_ms;
+    /**
+     * Nonzero: each partition ends before its first record with at least this timestamp, and following ends at this time.
+     */
+    int64_t until_ms;
+    /**
+     * The NUL-terminated name of the consumer group at whose commits the cursor starts, or null.
+     */
+    const char *group;
+    /**
+     * The memory for the records of all partitions, beside one batch that is larger. Default: 64 MiB.
+     */
+    uint64_t memory_bytes;
+    /**
+     * KLOG_ISOLATION_ constant.
+     */
+    uint32_t isolation;
+    /**
+     * Reserved; must be 0.
+     */
+    uint32_t reserved0;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved[4];
+} klog_topic_cursor_options;
+
+/**
+ * Handle of a cursor over all partitions of a topic.
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_topic_cursor;
+
+/**
+ * Opens a cursor over all partitions of a topic. It returns each partition's records in offset order, and finds new
+ * partitions within a second, also in a read-only manager. By default it starts at the log start offsets, and the
+ * partitions take turns.
+ *
+ * With KLOG_CURSOR_MERGE it returns the record with the lowest timestamp among those that are next in their
+ * partitions. It never waits for an idle partition, so a record that arrives late is returned late.
+ *
+ * With KLOG_CURSOR_FOLLOW, *fd receives a descriptor for poll, select or epoll; do not read, write or close it.
+ * After a read has returned KLOG_ERR_TIMED_OUT, it becomes readable when it is time for the next. Otherwise *fd is -1.
+ *
+ * Returns KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the topic has no partition. With a group it fails as
+ * klog_cursor_resume does.
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O). topic and out are required; opts may be
+ * null; out is null on failure; fd and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_topic_cursor_open(klog_manager manager,
+                                   const char *topic_name,
+                                   size_t topic_len,
+                                   const klog_topic_cursor_options *opts,
+                                   klog_topic_cursor *out,
+                                   int *fd,
+                                   klog_error *err);
+
+/**
+ * A topic's cursor: wait for new records at the end, instead of returning KLOG_ERR_END.
+ */
+#define KLOG_CURSOR_FOLLOW 1
+
+/**
+ * A topic's cursor: merge the partitions by timestamp.
+ */
+#define KLOG_CURSOR_MERGE 2
+
+/**
+ * Returns up to cap records, and writes their number to *count. partitions[i] is the partition of records[i]. Their
+ * keys, values and headers are valid until the next read of the cursor.
+ *
+ * Returns KLOG_ERR_END at the end of all partitions. A cursor that follows waits there for up to timeout_ms (0: do not
+ * wait, -1: no limit), and then returns KLOG_ERR_TIMED_OUT. A wait can also end with KLOG_ERR_CANCELLED or
+ * KLOG_ERR_CLOSED.
+ *
+ * An error of one partition has err->partition, and the next call continues. Records that retention has deleted before
+ * they were read fail one call with KLOG_ERR_OFFSET_OUT_OF_RANGE; err->offset is the first of them, and
+ * err->position their count. Corruption, truncations and open transactions are reported as by klog_cursor_next.
+ *
+ * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). records,
+ * partitions and count are required; cancel and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_topic_cursor_next(klog_topic_cursor cursor,
+                                   klog_record *records,
+                                   int32_t *partitions,
+                                   size_t cap,
+                                   size_t *count,
+                                   int64_t timeout_ms,
+                                   klog_cancel cancel,
+                                   klog_error *err);
+
+/**
+ * Like klog_topic_cursor_next, but writes the records as a packed buffer of at most size bytes. If the first record does
+ * not fit, returns KLOG_ERR_BUFFER_TOO_SMALL, and err->position is the size that it needs.
+ *
+ * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). buf,
+ * partitions and count are required; cancel and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_topic_cursor_next_packed(klog_topic_cursor cursor,
+                                          void *buf,
+                                          size_t size,
+                                          int32_t *partitions,
+                                          size_t cap,
+                                          size_t *count,
+                                          int64_t timeout_ms,
+                                          klog_cancel cancel,
+                                          klog_error *err);
+
+/**
+ * Commits for the cursor's group the positions after the records that it has returned, in all partitions. Those records
+ * stay valid. durability and the errors are those of klog_group_commit.
+ *
+ * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block
+ * on disk I/O). err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_topic_cursor_commit(klog_topic_cursor cursor,
+                                     uint32_t durability,
+                                     klog_error *err);
+
+/**
+ * Closes the cursor and its descriptor, and invalidates its records. It commits nothing. A call waiting on it returns
+ * KLOG_ERR_CLOSED.
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
+ */
+klog_status klog_topic_cursor_close(klog_topic_cursor cursor);
+
+/* ==============================================================================================================
+ * 17. Log: consumer groups
  * ============================================================================================================== */
 
 /**
@@ -4043,7 +4209,7 @@ klog_status klog_group_list(klog_manager manager,
 #define KLOG_ALL_PARTITIONS -1
 
 /* ==============================================================================================================
- * 17. Log: tables
+ * 18. Log: tables
  * ============================================================================================================== */
 
 /**
@@ -4248,7 +4414,7 @@ klog_status klog_table_cursor_next(klog_table_cursor cursor,
 klog_status klog_table_cursor_close(klog_table_cursor cursor);
 
 /* ==============================================================================================================
- * 18. Log: waiting
+ * 19. Log: waiting
  * ============================================================================================================== */
 
 /**
@@ -4451,7 +4617,7 @@ klog_status klog_waiter_poll(klog_waiter waiter,
 klog_status klog_waiter_close(klog_waiter waiter);
 
 /* ==============================================================================================================
- * 19. Log: offsets, epochs and truncation
+ * 20. Log: offsets, epochs and truncation
  * ============================================================================================================== */
 
 /**
@@ -4916,7 +5082,7 @@ klog_status klog_truncate_fully(klog_log log,
                                 klog_error *err);
 
 /* ==============================================================================================================
- * 20. Log: retention and compaction
+ * 21. Log: retention and compaction
  * ============================================================================================================== */
 
 /**
@@ -5144,7 +5310,7 @@ klog_status klog_log_delete(klog_log log,
                             klog_error *err);
 
 /* ==============================================================================================================
- * 21. Log: directories and moves
+ * 22. Log: directories and moves
  * ============================================================================================================== */
 
 /**
@@ -5456,7 +5622,7 @@ klog_status klog_manager_resolve(klog_manager manager,
                                  klog_error *err);
 
 /* ==============================================================================================================
- * 22. Log: verification and backup
+ * 23. Log: verification and backup
  * ============================================================================================================== */
 
 /**
@@ -5510,6 +5676,31 @@ klog_status klog_backup_start_with(const char *dir,
                                    uint32_t flags,
                                    klog_job *out,
                                    klog_error *err);
+
+/**
+ * As klog_backup_start_with, for a target that keeps more than dir, as `klog copy --keep --group` does.
+ *
+ * A positive keep_ms makes target a history: its logs keep their records for that long, whatever dir deletes, and with -1
+ * forever. target stores the choice, and 0 leaves it as it is. Compacted logs still follow their source. Records that dir
+ * has deleted before they were copied fail one job with KLOG_ERR_OFFSET_OUT_OF_RANGE.
+ *
+ * With a group, the job then commits the end of each copied log for it in dir. A topic that lists the group in
+ * klog.retention.groups keeps the records that are not copied yet.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir, target and out are required; group may be null with
+ * group_len 0; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_backup_start_keeping(const char *dir,
+                                      size_t dir_len,
+                                      const char *target,
+                                      size_t target_len,
+                                      uint32_t flags,
+                                      int64_t keep_ms,
+                                      const char *group,
+                                      size_t group_len,
+                                      klog_job *out,
+                                      klog_error *err);
 
 /**
  * The progress of a verification or a backup, in bytes of segment files.
@@ -5575,7 +5766,7 @@ klog_status klog_job_report(klog_job job,
 klog_status klog_job_close(klog_job job);
 
 /* ==============================================================================================================
- * 23. Log: metrics and events
+ * 24. Log: metrics and events
  * ============================================================================================================== */
 
 /**
@@ -5825,7 +6016,7 @@ klog_status klog_events_close(klog_events events);
 #define KLOG_EVENT_TASK_FAILED 16384
 
 /* ==============================================================================================================
- * 24. Encoding and decoding batches
+ * 25. Encoding and decoding batches
  * ============================================================================================================== */
 
 /**
@@ -5910,7 +6101,7 @@ klog_status klog_encode_packed(const void *packed,
                                klog_error *err);
 
 /* ==============================================================================================================
- * 25. Versions
+ * 26. Versions
  * ============================================================================================================== */
 
 /**
@@ -5979,10 +6170,10 @@ klog_status klog_abi_check(uint32_t abi,
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 1005434726330592394
+#define KLOG_LAYOUT_HASH 7994421250421671471
 
 /* ==============================================================================================================
- * 26. Statuses and error flags
+ * 27. Statuses and error flags
  * ============================================================================================================== */
 
 /**

@@ -150,7 +150,8 @@ pub use {
     service::{
         Appender, AppenderOptions, AppenderThread, Application, Background, CancelToken,
         Descriptor, EventOptions, EventStream, Leftover, Patience, Ready, TableOptions, Tag, Take,
-        Ticket, Waiter, metrics, next_records_waiting, read_waiting, view_waiting, wait,
+        Ticket, TopicCursor, TopicCursorOptions, TopicRecords, TopicStart, Waiter, metrics,
+        next_records_waiting, read_waiting, view_waiting, wait,
     },
     store::Store,
     types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicPartition},

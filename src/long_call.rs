@@ -149,11 +149,28 @@ impl Job {
         target: &Path,
         options: BackupOptions,
     ) -> Result<Self> {
+        Self::backup_for_group(fs, source, target, options, None)
+    }
+
+    /// As [`Self::backup_with`]. With a `group`, the job then commits the end of each copied log for it in `source`. A topic that lists
+    /// the group in `klog.retention.groups` keeps the records that are not copied yet.
+    pub fn backup_for_group(
+        fs: Arc<dyn FileSystem>,
+        source: &Path,
+        target: &Path,
+        options: BackupOptions,
+        group: Option<&str>,
+    ) -> Result<Self> {
         crate::backup::check_is_local(target)?;
+        let group = group.map(str::to_owned);
         let (target, config) = (absolute(target)?, ConfigSet::broker().resolve()?);
         Self::start(fs, source, move |fs, source| {
             let targets = std::slice::from_ref(&target);
-            let mut done = Selection::in_dir(source, None).copy(fs, targets, &config, options)?;
+            let selection = Selection::in_dir(source, None);
+            let mut done = selection.copy(fs, targets, &config, options)?;
+            if let Some(group) = &group {
+                selection.commit_copied(fs, &config, group, &mut done);
+            }
             // The others describe a recovery of the source that only happened in memory.
             done.findings.retain(|finding| {
                 matches!(finding.kind, FindingKind::Failed | FindingKind::Ignored)

@@ -49,10 +49,8 @@ int main(int argc, char **argv) {
     klog_log log;
     klog_log_options create = KLOG_INIT(klog_log_options);
     create.flags = KLOG_LOG_CREATE;
-    must(klog_config_create(KLOG_CONFIG_TOPIC, &create.config, &err));
-    must(klog_config_load(create.config, "cleanup.policy=compact", KLOG_NTS, &err));
+    create.properties = "cleanup.policy=compact";
     must(klog_log_open(manager, "sample-settings", KLOG_NTS, 0, &create, &log, &err));
-    klog_config_close(create.config);
 
     if (argc > 2) {
         const char *key = argv[2], *value = argc > 3 ? argv[3] : NULL; /* A null value is a tombstone. */

@@ -72,10 +72,8 @@ int main(int argc, char **argv) {
     klog_manager manager;
     klog_log log;
     must(klog_manager_open(&options, &manager, &err), "open");
-    must(klog_config_create(KLOG_CONFIG_TOPIC, &create.config, &err), "config");
-    must(klog_config_load(create.config, "cleanup.policy=compact", KLOG_NTS, &err), "config");
+    create.properties = "cleanup.policy=compact";
     must(klog_log_open(manager, "sample-prices", KLOG_NTS, 0, &create, &log, &err), "sample-prices-0");
-    klog_config_close(create.config);
 
     for (int n = 0; n < 5000; n++) {
         char key[TEXT_SIZE], price[TEXT_SIZE];

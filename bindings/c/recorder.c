@@ -29,18 +29,14 @@ int main(int argc, char **argv) {
     options.dir_count = 1;
     options.flags = KLOG_OPEN_CREATE_DIRS;
     /* A recorder must keep running, so it accepts the loss of damaged records. */
-    must(klog_config_create(KLOG_CONFIG_BROKER, &options.config, &err));
-    must(klog_config_load(options.config, "klog.on.corruption=salvage", KLOG_NTS, &err));
+    options.properties = "klog.on.corruption=salvage";
     must(klog_manager_open(&options, &manager, &err));
-    klog_config_close(options.config);
 
     klog_log log;
     klog_log_options create = KLOG_INIT(klog_log_options);
     create.flags = KLOG_LOG_CREATE;
-    must(klog_config_create(KLOG_CONFIG_TOPIC, &create.config, &err));
-    must(klog_config_load(create.config, "retention.bytes=10000000", KLOG_NTS, &err));
+    create.properties = "retention.bytes=10000000";
     must(klog_log_open(manager, "sample-lines", KLOG_NTS, 0, &create, &log, &err));
-    klog_config_close(create.config);
 
     char *line = NULL;
     size_t capacity = 0;

@@ -54,8 +54,7 @@ int main(int argc, char **argv) {
     options.flags = KLOG_OPEN_CREATE_DIRS;
     check(klog_manager_open(&options, &manager, &err), KLOG_OK);
     create.flags = KLOG_LOG_CREATE;
-    check(klog_config_create(KLOG_CONFIG_TOPIC, &create.config, &err), KLOG_OK);
-    check(klog_config_load(create.config, "cleanup.policy=compact", KLOG_NTS, &err), KLOG_OK);
+    create.properties = "cleanup.policy=compact";
     check(klog_log_open(manager, "stock", KLOG_NTS, 0, &create, &log, &err), KLOG_OK);
     check(klog_table_open(manager, "stock", KLOG_NTS, 0, NULL, &table, &err), KLOG_OK);
     add(table, log, "tea", 10);
@@ -70,7 +69,6 @@ int main(int argc, char **argv) {
     klog_table_cursor_close(cursor);
     klog_table_close(table);
     klog_log_close(log);
-    klog_config_close(create.config);
     check(klog_manager_close(manager, 0, -1, &err), KLOG_OK);
     return 0;
 }

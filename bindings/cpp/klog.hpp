@@ -36,6 +36,7 @@
 #include "klog_log.hpp"
 #include "klog_store.hpp"
 #include "klog_table.hpp"
+#include "klog_topic_cursor.hpp"
 #include "klog_write.hpp"
 
 namespace klog {
@@ -118,6 +119,14 @@ public:
     static Result<Job> backup(const std::filesystem::path &dir, const std::filesystem::path &target, uint32_t flags) {
         return start([&](klog_job *out, klog_error *err) {
             return klog_backup_start_with(dir.c_str(), dir.native().size(), target.c_str(), target.native().size(), flags, out, err);
+        });
+    }
+    /** As above, for a target that keeps its records for `keep`, or forever with -1 ms. See klog_backup_start_keeping. */
+    static Result<Job> backup(const std::filesystem::path &dir, const std::filesystem::path &target, uint32_t flags,
+                              std::chrono::milliseconds keep, std::string_view group = {}) {
+        return start([&](klog_job *out, klog_error *err) {
+            return klog_backup_start_keeping(dir.c_str(), dir.native().size(), target.c_str(), target.native().size(), flags, keep.count(),
+                                             group.data(), group.size(), out, err);
         });
     }
     /** Succeeds if the directory is intact or the backup is complete. After KLOG_ERR_TIMED_OUT the job continues. */
@@ -228,6 +237,23 @@ public:
         });
         if (!opened) return opened.error();
         return Table(*opened);
+    }
+    /** Opens a cursor over all partitions of a topic. */
+    Result<TopicCursor> topic_cursor(std::string_view topic, const TopicCursorOptions &options = {}) {
+        if (auto valid = detail::check_terminable("a group's name", {options.group}); !valid) return valid.error();
+        auto opts = klog_init<klog_topic_cursor_options>();
+        opts.flags = options.flags;
+        opts.group = options.group.empty() ? nullptr : options.group.c_str();
+        opts.from_ms = options.from_ms;
+        opts.until_ms = options.until_ms;
+        opts.isolation = options.isolation;
+        opts.memory_bytes = options.memory_bytes;
+        int fd = -1;
+        auto opened = detail::call_for(klog_topic_cursor{}, [&](klog_topic_cursor *out, klog_error *err) {
+            return klog_topic_cursor_open(raw(), topic.data(), topic.size(), &opts, out, &fd, err);
+        });
+        if (!opened) return opened.error();
+        return TopicCursor(*opened, fd);
     }
     /** Returns an empty batch for atomic writes. */
     Result<WriteBatch> write_batch() {

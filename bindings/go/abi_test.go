@@ -15,10 +15,13 @@ var notCalled = map[string]string{
 	"klog_append":       "records cross packed: klog_append_packed",
 	"klog_append_many":  "records cross packed: klog_append_many_packed",
 	"klog_appender_add": "records cross packed: klog_appender_add_packed",
-	"klog_backup_start": "klog_backup_start_with does the same without flags",
+	"klog_backup_start": "klog_backup_start_keeping does the same with more options",
 	"klog_cursor_get":   "records cross packed: klog_cursor_next_packed",
 	"klog_decode":       "records cross packed: klog_decode_packed",
 	"klog_encode":       "records cross packed: klog_encode_packed",
+
+	"klog_backup_start_with": "klog_backup_start_keeping does the same with more options",
+	"klog_topic_cursor_next": "records cross packed: klog_topic_cursor_next_packed",
 
 	"klog_table_append_if":    "records cross packed: klog_table_append_if_packed",
 	"klog_write_batch_append": "records cross packed: klog_write_batch_append_packed",

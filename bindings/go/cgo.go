@@ -18,6 +18,8 @@ package klog
 #cgo nocallback klog_cursor_open
 #cgo noescape klog_cursor_next_packed
 #cgo nocallback klog_cursor_next_packed
+#cgo noescape klog_topic_cursor_next_packed
+#cgo nocallback klog_topic_cursor_next_packed
 #cgo noescape klog_cursor_seek
 #cgo nocallback klog_cursor_seek
 #cgo nocallback klog_cursor_close

@@ -6,6 +6,8 @@ import "C"
 import (
 	"cmp"
 	"context"
+	"math"
+	"time"
 )
 
 // JobProgress says how far Verify or Backup is, in bytes of segment files.
@@ -41,7 +43,16 @@ type BackupOptions struct {
 	Overwrite bool
 	// Prune removes the logs that the source does not have, if everything else succeeds.
 	Prune bool
+	// Keep makes target a history: its logs keep their records for this long, or KeepForever, whatever the source deletes.
+	// target stores the choice. Compacted logs still follow their source. A store has no history.
+	Keep time.Duration
+	// Group is a consumer group for which the end of each copied log is committed in the source. A topic that lists it in
+	// klog.retention.groups keeps the records that are not copied yet.
+	Group string
 }
+
+// KeepForever is the BackupOptions.Keep of a history that deletes nothing.
+const KeepForever time.Duration = math.MaxInt64
 
 func (o BackupOptions) flags() C.uint32_t {
 	return flagIf(o.Overwrite, C.KLOG_BACKUP_OVERWRITE) | flagIf(o.Prune, C.KLOG_BACKUP_PRUNE)
@@ -52,8 +63,15 @@ func (o BackupOptions) flags() C.uint32_t {
 func BackupWith(ctx context.Context, dir, target string, options BackupOptions, progress func(JobProgress)) ([]Finding, error) {
 	at, size := chars(dir)
 	targetAt, targetSize := chars(target)
+	groupAt, groupSize := chars(options.Group)
+	keepMS := C.int64_t(options.Keep.Milliseconds())
+	if options.Keep == KeepForever {
+		keepMS = -1
+	} else if options.Keep != 0 && keepMS <= 0 {
+		return nil, invalidArgument("BackupOptions.Keep must be at least a millisecond")
+	}
 	return runJob(ctx, progress, func(job *C.klog_job, err *C.klog_error) C.klog_status {
-		return C.klog_backup_start_with(at, size, targetAt, targetSize, options.flags(), job, err)
+		return C.klog_backup_start_keeping(at, size, targetAt, targetSize, options.flags(), keepMS, groupAt, groupSize, job, err)
 	})
 }
 

@@ -100,6 +100,9 @@ func (s *Store) DeleteTopic(ctx context.Context, name string) error {
 // Backup copies the store to the directory target, or brings an earlier backup up to date. The backup is a store that
 // can be opened. The next backup completes a cancelled one. opts may be nil.
 func (s *Store) Backup(ctx context.Context, target string, opts *BackupOptions) error {
+	if opts != nil && (opts.Keep != 0 || opts.Group != "") {
+		return invalidArgument("the backup of a store takes neither Keep nor Group")
+	}
 	at, size := requiredChars(target)
 	return s.fileScans.call(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return C.klog_store_backup(s.c, at, size, orZero(opts).flags(), call, err)

@@ -62,6 +62,8 @@ pub(super) struct Layout {
     pub(super) shared_below: Offset,
     /// The highest recovery point that is valid throughout the change.
     pub(super) intact_below: Offset,
+    /// Whether the log is kept as a history, so that nothing below `intact_below` is read again.
+    pub(super) is_history: bool,
 }
 
 impl Layout {

@@ -27,14 +27,17 @@ pub(super) struct Contents {
     dir: PathBuf,
     /// The logs whose files are known, by the name of their directory.
     logs: BTreeMap<String, Files>,
+    /// Whether the directory was a history when the inventory was written.
+    pub(super) lists_history: bool,
     is_void: bool,
 }
 
 impl Contents {
     /// Reads the entries that are still valid.
     pub(super) fn read(fs: &Arc<dyn FileSystem>, dir: &Path) -> Result<Self> {
-        let mut logs = BTreeMap::new();
+        let (mut logs, mut lists_history) = (BTreeMap::new(), false);
         if let Some(Ok(stored)) = read(&**fs, dir)? {
+            lists_history = stored.items.contains_key(crate::format::history::FILE);
             for log in log_names(&**fs, dir)? {
                 if stored.items.contains_key(&log)
                     && has_marker(&**fs, &dir.join(&log)).unwrap_or(false)
@@ -49,6 +52,7 @@ impl Contents {
             fs: Arc::clone(fs),
             dir: dir.to_path_buf(),
             logs,
+            lists_history,
             is_void: false,
         })
     }
@@ -77,11 +81,19 @@ impl Contents {
     pub(super) fn list(&mut self, log: &str, earlier: &Files, layout: &Layout) -> Result<()> {
         let (fs, dir) = (&*self.fs, self.dir.join(log));
         let mut files = Files::new();
+        // The update of a history changes no file of the segments before the one that it continues.
+        let continued = layout
+            .kept
+            .iter()
+            .rfind(|base| **base < layout.intact_below);
+        let untouched_below = continued.copied().filter(|_| layout.is_history);
         for name in file_names(fs, &dir)? {
             let (path, known) = (dir.join(&name), earlier.get(&name).copied());
             // The comparison with the source has verified the batches that were kept, so they are not read again.
-            let kept = SegmentFile::parse(OsStr::new(&name))
-                .filter(|file| file.kind == SegmentFileKind::Log && !layout.is_staged(file.offset));
+            let kept = SegmentFile::parse(OsStr::new(&name)).filter(|file| {
+                let is_records = file.kind == SegmentFileKind::Log;
+                is_records && !layout.is_staged(file.offset) || Some(file.offset) < untouched_below
+            });
             let kept_bytes = match kept {
                 Some(file) if layout.extended == Some(file.offset) => layout.extended_from,
                 Some(_) => fs.stat(&path)?.len,

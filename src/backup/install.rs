@@ -53,6 +53,10 @@ impl Target {
         if let Some(old) = &staged.replaces {
             self.set_aside(&partition.topic, old, staged.source)?;
         }
+        // If this run ends before it has reported a gap, the mark makes the next one report it.
+        if !staged.missed.is_empty() {
+            self.inherit_losses(vec![(name.clone(), staged.source)])?;
+        }
         let earlier_files = self.contents.unlist(&name)?;
         let was_clean = self.begin_change(&home)?;
         let recovery_point = self
@@ -151,7 +155,15 @@ impl Target {
             Shutdown::Unclean
         };
         let from = (recovery_point, shutdown);
-        let info = build_indexes(&self.fs, dir, partition, &staged.config, start..end, from)?;
+        let info = build_indexes(
+            &self.fs,
+            dir,
+            partition,
+            &staged.config,
+            start..end,
+            from,
+            layout.is_history,
+        )?;
         for (offset, snapshot) in &staged.snapshots {
             let path = path_of(dir, *offset, SegmentFileKind::Snapshot);
             match snapshot {
@@ -163,8 +175,9 @@ impl Target {
             extras.install(fs, dir)?;
         }
         create_marker(fs, dir)?;
-        let entries = fs.list(dir)?;
-        group_files::store_all(fs, dir, &entries, &staged.state.commits)?;
+        if !self.is_history {
+            group_files::store_all(fs, dir, &fs.list(dir)?, &staged.state.commits)?;
+        }
         fs.sync_dir(dir)?;
         Ok(info)
     }
@@ -288,11 +301,12 @@ fn change_segments(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
     }
     layout.beyond.iter().rev().try_for_each(remove)?;
     if let Some(base) = layout.extended {
-        // The recovery of a store's log continues its indexes, as after a kill.
-        if staged.config.kind().is_none() || !layout.can_extend_indexes {
+        // The recovery of a store's log or of a history continues its indexes, as after a kill.
+        let continues = layout.is_history || staged.config.kind().is_some();
+        if !continues || !layout.can_extend_indexes {
             remove_indexes(fs, dir, base)?;
         }
-        extend(fs, dir, base)?;
+        extend(fs, dir, base, layout.extended_from)?;
     }
     for base in &layout.appended {
         rename(*base, FileState::Live)?;
@@ -355,16 +369,18 @@ fn remove_indexes(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<()> {
     fs.sync_dir(dir)
 }
 
-/// Appends its staged tail to a segment.
-fn extend(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<()> {
+/// Appends its staged tail to the first `len` bytes of a segment.
+fn extend(fs: &dyn FileSystem, dir: &Path, base: Offset, len: u64) -> Result<()> {
     let log = path_of(dir, base, SegmentFileKind::Log);
     let path = staged_path(dir, base, TAIL);
     let (tail, segment) = (
         fs.open(&path, OpenMode::Read)?,
         fs.open(&log, OpenMode::ReadWrite)?,
     );
-    let len = segment.len()?;
     let undo = || segment.set_len(len).and_then(|()| segment.sync());
+    if segment.len()? > len {
+        undo()?;
+    }
     append_range(&*tail, 0..tail.len()?, &*segment).inspect_err(|_| drop(undo()))?;
     drop(tail);
     // The indexes may need its space.

@@ -11,6 +11,7 @@ mod contents;
 pub(crate) mod continuity;
 mod deleted;
 pub(crate) mod ends;
+mod history;
 mod indexes;
 mod install;
 mod instant;
@@ -27,21 +28,25 @@ mod target;
 mod transactions;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::Offsets;
+use crate::format::names::CLUSTER_METADATA_TOPIC;
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::{dir_limit, meta_properties, store_file};
 use crate::inspect::view::{holders, partitions};
 use crate::inspect::{Selection, ensure_is_dir, is_within};
 use crate::io::{EntryKind, FileSystem, absolute, exists, read_file};
-use crate::log::{Finding, FindingKind, check_link};
+use crate::log::{Finding, FindingKind, Log, WriteDurability, check_link};
 use crate::manager::{link_siblings, read_store_file};
 use crate::types::{Offset, TopicPartition};
 
+use history::{History, is_any_history};
 pub(crate) use local::check_is_local;
 use sources::Sources;
 use stage::Staged;
@@ -80,6 +85,9 @@ pub struct BackupOptions {
     pub prune: bool,
     /// Succeed even if a running broker had a transaction in progress, of which the copy may have only a part.
     pub allow_transactions: bool,
+    /// Make the target a *history*: its logs keep their records for this long, whatever the source deletes. [`Duration::MAX`] keeps
+    /// them forever. The target stores the choice, so later backups need not repeat it. Compacted logs still follow their source.
+    pub keep: Option<Duration>,
 }
 
 /// What a backup has done. It is complete only if no finding is [`FindingKind::Failed`].
@@ -104,6 +112,8 @@ impl Backup {
     /// Adds the work of an earlier round.
     fn after(mut self, earlier: Self) -> Self {
         self.removed.extend(earlier.removed);
+        self.findings
+            .extend(earlier.findings.into_iter().filter(is_gap));
         for before in earlier.copied {
             if let Ok(at) = self
                 .copied
@@ -143,11 +153,46 @@ impl Selection {
         let targets = resolve(targets)?;
         let done = selection.copy_in_rounds(fs, &targets, config, options, &Offsets::new())?;
         let misplaced = selection.misplaced_copies(&**fs, &targets, &done.copied)?;
-        if misplaced.is_empty() {
+        // A history stays where it is, because the source no longer has all its records.
+        if misplaced.is_empty() || is_any_history(&**fs, &targets)? {
             return Ok(done);
         }
         let moved = selection.copy_in_rounds(fs, &targets, config, options, &misplaced)?;
         Ok(moved.after(done))
+    }
+
+    /// Commits the end of each log that was copied for `group` in its source, so that `klog.retention.groups` releases those records.
+    /// A failure becomes a finding.
+    pub fn commit_copied(
+        &self,
+        fs: &Arc<dyn FileSystem>,
+        config: &Resolved,
+        group: &str,
+        done: &mut Backup,
+    ) {
+        // A gap is already marked as reported, so nothing may delay its report. The next copy commits.
+        if done.findings.iter().any(is_gap) {
+            return;
+        }
+        let commit_all = || {
+            let (manager, mut outcome) = (self.open_consumer(fs, config)?, Ok(()));
+            for Copied { partition, end, .. } in &done.copied {
+                if !has_positions(partition) && *partition.topic != *CLUSTER_METADATA_TOPIC {
+                    // Losing a commit only keeps the records until the next one.
+                    let commit = |log: Arc<Log>| {
+                        manager.commit_offset(&log, group, *end, WriteDurability::PageCache)
+                    };
+                    outcome = outcome.and(manager.log(partition).and_then(commit));
+                }
+            }
+            outcome.and(manager.close())
+        };
+        if let Err(error) = commit_all() {
+            let error = error.context(format_args!(
+                "the copy is written, but group {group} is not committed"
+            ));
+            done.findings.push(failure(&self.dirs[0], None, &error));
+        }
     }
 
     /// Copies until the logs end at one instant. All paths are absolute.
@@ -223,6 +268,11 @@ fn has_positions(partition: &TopicPartition) -> bool {
     [OFFSETS_TOPIC, "__share_group_state"].contains(&&*partition.topic)
 }
 
+/// Whether a finding reports records that a history has missed. The update of that log has succeeded all the same.
+fn is_gap(found: &Finding) -> bool {
+    found.kind == FindingKind::Failed && found.status == Some(ErrorKind::OffsetOutOfRange)
+}
+
 /// A finding that does not fail the backup.
 fn warning(dir: &Path, partition: Option<&TopicPartition>, text: &str) -> Finding {
     Finding {
@@ -248,6 +298,8 @@ struct Run<'a> {
     sources: Sources<'a>,
     options: BackupOptions,
     targets: Vec<Target>,
+    /// Present if the targets keep more than their source.
+    history: Option<History>,
     /// The copies that this run moves to another target (`moves.rs`), and their ends.
     misplaced: &'a Offsets,
     /// For each source: whether it has a target of its own that receives all its logs.
@@ -272,19 +324,26 @@ impl<'a> Run<'a> {
     ) -> Result<Self> {
         let Selection { dirs, only } = selection;
         selection.check_targets(&**base, paths, options)?;
-        let (sources, mut findings) = Sources::open(base, selection, config)?;
+        let (mut sources, mut findings) = Sources::open(base, selection, config)?;
         let mut targets: Vec<Target> = Vec::new();
         for (index, path) in paths.iter().enumerate() {
             if index < dirs.len() || exists(&**base, path)? {
                 targets.push(Target::open(base, path, options.overwrite, &mut findings)?);
             }
         }
+        let history = History::open(base, dirs, &mut targets, options)?;
+        if history.is_some() {
+            sources.planned.retain(|log| !has_positions(log));
+        }
+        // A history is no mirror: it takes neither the limit nor the identity of its source.
+        let is_mirrored = only.is_empty() && dirs.len() <= paths.len() && history.is_none();
         let mut run = Self {
             sources,
             options,
+            history,
             targets,
             misplaced,
-            is_mirrored: vec![only.is_empty() && dirs.len() <= paths.len(); dirs.len()],
+            is_mirrored: vec![is_mirrored; dirs.len()],
             found: BTreeSet::new(),
             has_atomic_writes: false,
             has_failed: false,
@@ -373,7 +432,9 @@ impl<'a> Run<'a> {
                     self.fail(from % self.targets.len(), None, &e);
                 }
             }
-            self.report_deleted()?;
+            if self.history.is_none() {
+                self.report_deleted()?;
+            }
         }
         let is_whole = self.sources.selection.only.is_empty()
             && !self.has_failed
@@ -387,6 +448,16 @@ impl<'a> Run<'a> {
             .map(|target| target.path.clone())
             .collect();
         link_siblings(&*self.targets[0].fs, &paths, &paths)?;
+        // This comes last, so that no failure keeps the caller from getting the gaps.
+        let gaps: Vec<_> = self
+            .done
+            .findings
+            .iter()
+            .filter(|found| is_gap(found))
+            .collect();
+        for target in &mut self.targets {
+            target.mark_reported(gaps.iter().filter_map(|gap| gap.partition.as_ref()))?;
+        }
         self.done
             .copied
             .sort_by(|a, b| a.partition.cmp(&b.partition));
@@ -397,8 +468,8 @@ impl<'a> Run<'a> {
         for file in DirFile::ALL {
             match file {
                 DirFile::MetaProperties => self.copy_metadata(from)?,
-                // These are copied with the broker's metadata, and with the logs.
-                DirFile::Bootstrap | DirFile::AtomicWrites => {}
+                // These are copied with the broker's metadata, with the logs, and before them.
+                DirFile::Bootstrap | DirFile::AtomicWrites | DirFile::History => {}
                 DirFile::Store => self.copy_store_file(from)?,
                 DirFile::Limit => self.copy_limit(from)?,
             }
@@ -486,6 +557,17 @@ impl<'a> Run<'a> {
                         copied.end
                     ));
                     self.fail(to, Some(partition), &e);
+                }
+                for Range { start, end } in &staged.missed {
+                    let text = format!(
+                        "the history lacks offsets {start}..{}, which the source deleted before they were copied; copy more often, or \
+                         list the copy's group in klog.retention.groups",
+                        *end + -1
+                    );
+                    let error = Error::new(ErrorKind::OffsetOutOfRange, text);
+                    // The gap is stored as accepted, and does not keep the other logs from being updated.
+                    let found = failure(&self.targets[to].path, Some(partition), &error);
+                    self.done.findings.push(found);
                 }
                 if let Err(e) = self.remove_old_copy(to, &copied) {
                     self.fail(to, Some(partition), &e);

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use super::instant::Bounds;
 use super::stage::Staged;
-use super::{Run, has_positions};
+use super::{Run, has_positions, is_gap};
 use crate::error::Result;
 use crate::format::journal::USED_FILE;
 use crate::inspect::view::{holders, partitions};
@@ -67,8 +67,11 @@ impl Run<'_> {
         let bounded = self.sources.bounds.iter().flat_map(Bounds::keys);
         let all = self.sources.planned.iter().chain(bounded).cloned();
         let (offsets, mut others): (BTreeSet<_>, BTreeSet<_>) = all.partition(has_positions);
-        for partition in &offsets {
-            self.stage_or_copy(partition, &mut waiting)?;
+        // A history has consumer groups of its own.
+        if self.history.is_none() {
+            for partition in &offsets {
+                self.stage_or_copy(partition, &mut waiting)?;
+            }
         }
         if self.sources.selection.only.is_empty() && self.sources.bounds.is_none() {
             // The staged positions may rely on records in a log that was created since the start.
@@ -140,7 +143,7 @@ impl Run<'_> {
     /// Marks the logs that do not fit the installed ones: those that have failed, or all if they end at different instants.
     fn mark_split(&mut self, is_one_instant: bool) -> Result<()> {
         let findings = self.done.findings.iter();
-        let failed = findings.filter(|found| found.kind == FindingKind::Failed);
+        let failed = findings.filter(|found| found.kind == FindingKind::Failed && !is_gap(found));
         let copied = self.done.copied.iter().filter(|_| !is_one_instant);
         let split = (failed.filter_map(|found| found.partition.as_ref()))
             .chain(copied.map(|log| &log.partition));

@@ -16,7 +16,7 @@ use crate::config::{LogConfig, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::manifest::LostSegment;
 use crate::format::names::SegmentFileKind;
-use crate::format::writer_history::WrittenBy;
+use crate::format::writer_history::{WriterHistory, WrittenBy};
 use crate::format::{partition_metadata, store_file};
 use crate::inspect::view::View;
 use crate::io::{
@@ -54,6 +54,8 @@ pub(super) struct Staged {
     /// The offsets that only the source's recovery point shows as lost. The copy's own recovery point is its end.
     pub(super) lost_tail: Option<Range<Offset>>,
     pub(super) snapshots: Vec<(Offset, Snapshot)>,
+    /// The offsets that the source has deleted before its history took them, and that no run has reported.
+    pub(super) missed: Vec<Range<Offset>>,
 }
 
 /// A larger snapshot is staged in a file. A smaller one costs no write if the copy has it already.
@@ -104,19 +106,19 @@ pub(super) fn loading(
 }
 
 /// The attempts to stage one log.
-struct Stager<'a> {
-    target: &'a Target,
-    partition: &'a TopicPartition,
-    dir: PathBuf,
-    is_new: bool,
+pub(super) struct Stager<'a> {
+    pub(super) target: &'a Target,
+    pub(super) partition: &'a TopicPartition,
+    pub(super) dir: PathBuf,
+    pub(super) is_new: bool,
     replaces: Option<Replaced>,
     may_overwrite: bool,
     /// The result of [`synced_end`].
-    synced_end: Offset,
-    source: u32,
+    pub(super) synced_end: Offset,
+    pub(super) source: u32,
     /// The target as a load would find it.
-    held_fs: Arc<dyn FileSystem>,
-    held: Vec<Arc<Segment>>,
+    pub(super) held_fs: Arc<dyn FileSystem>,
+    pub(super) held: Vec<Arc<Segment>>,
     /// What earlier attempts have read and written, so that a long log is copied in spite of retention.
     verified: Verified,
     written: BTreeMap<PathBuf, (FileIdentity, u64)>,
@@ -177,7 +179,13 @@ impl Run<'_> {
             self.sources.read(from, partition, |view, loaded| {
                 let staged = loaded.and_then(|(log, notes)| {
                     transaction = transactions::in_progress(view, &log, started);
-                    Ok((stager.attempt(view, &log)?, notes))
+                    let staged = match &mut self.history {
+                        Some(history) if stager.is_kept(&log)? => {
+                            stager.attempt_history(view, &log, history, &self.targets)?
+                        }
+                        _ => stager.attempt(view, &log)?,
+                    };
+                    Ok((staged, notes))
                 });
                 view.check().inspect_err(|_| stager.forget()).and(staged)
             })
@@ -210,6 +218,14 @@ impl Run<'_> {
                 .push(failure(root, Some(partition), &error));
         }
         Ok(Some(staged))
+    }
+}
+
+/// Whether another writer has used an offset since it was copied.
+pub(super) fn is_reused([then, now]: &[WriterHistory; 2], offset: Offset) -> bool {
+    match (then.writer_of(offset), now.writer_of(offset)) {
+        (WrittenBy::Unknown, _) | (_, WrittenBy::Unknown | WrittenBy::Creator) => false,
+        (then, now) => then != now,
     }
 }
 
@@ -332,6 +348,7 @@ impl<'a> Stager<'a> {
             lost_tail,
             snapshots,
             corruption: prefix.corruption,
+            missed: Vec::new(),
         })
     }
 
@@ -346,7 +363,7 @@ impl<'a> Stager<'a> {
         Ok(())
     }
 
-    fn write_snapshots(
+    pub(super) fn write_snapshots(
         &self,
         log: &Log,
         sources: Vec<SnapshotSource>,
@@ -415,12 +432,8 @@ impl<'a> Stager<'a> {
         lost: &[LostSegment],
     ) -> Result<Option<String>> {
         let is_compacted = view.facts.first_dirty.is_some() || log.config().cleanup_policy.compact;
-        let then = read_writer_history(&*self.held_fs, &self.dir)?;
-        let now = read_writer_history(&*view.files, &view.dir)?;
-        let is_reused = |offset| match (then.writer_of(offset), now.writer_of(offset)) {
-            (WrittenBy::Unknown, _) | (_, WrittenBy::Unknown | WrittenBy::Creator) => false,
-            (then, now) => then != now,
-        };
+        let writers = self.writer_histories(view)?;
+        let is_reused = |offset| is_reused(&writers, offset);
         let mut existing = prefix.compare(&self.held, is_compacted, is_reused)?;
         if is_compacted && existing.conflict.is_none() {
             let held_first_dirty = self.target.checkpoints.first_dirty.get(self.partition);
@@ -446,6 +459,12 @@ impl<'a> Stager<'a> {
                 })
             });
         Ok(conflict)
+    }
+
+    /// The writer histories of the copy and of the source.
+    pub(super) fn writer_histories(&self, view: &View<'_>) -> Result<[WriterHistory; 2]> {
+        let then = read_writer_history(&*self.held_fs, &self.dir)?;
+        Ok([then, read_writer_history(&*view.files, &view.dir)?])
     }
 
     /// Describes the first records of the copy that do not continue in the source, which has `lost` these segments.
@@ -482,7 +501,7 @@ impl<'a> Stager<'a> {
             }))
     }
 
-    fn identity_conflict(
+    pub(super) fn identity_conflict(
         &self,
         view: &View<'_>,
         log: &Log,

@@ -15,7 +15,7 @@ use crate::format::manifest::LostSegment;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
 use crate::format::uuid::Uuid;
 use crate::format::writer_history::WriterHistory;
-use crate::format::{dir_limit, journal, meta_properties, snapshot, store_file};
+use crate::format::{dir_limit, history, journal, meta_properties, snapshot, store_file};
 use crate::inspect::verify::kraft::{BOOTSTRAP, QUORUM_STATE, snapshot_end};
 use crate::inspect::view::View;
 use crate::io::{File, FileSystem, open_bounded, read_file};
@@ -33,15 +33,17 @@ pub(super) enum DirFile {
     AtomicWrites,
     Store,
     Limit,
+    History,
 }
 
 impl DirFile {
-    pub(super) const ALL: [Self; 5] = [
+    pub(super) const ALL: [Self; 6] = [
         Self::MetaProperties,
         Self::Bootstrap,
         Self::AtomicWrites,
         Self::Store,
         Self::Limit,
+        Self::History,
     ];
 
     pub(super) fn name(self) -> &'static str {
@@ -51,6 +53,7 @@ impl DirFile {
             Self::AtomicWrites => journal::USED_FILE,
             Self::Store => store_file::FILE,
             Self::Limit => dir_limit::FILE,
+            Self::History => history::FILE,
         }
     }
 }

@@ -32,6 +32,8 @@ pub(super) struct Target {
     pub(super) path: PathBuf,
     pub(super) checkpoints: Checkpoints,
     pub(super) contents: Contents,
+    /// Whether it keeps more than its source (`history.rs`).
+    pub(super) is_history: bool,
     logs: BTreeSet<TopicPartition>,
     /// The entries that are not shut down cleanly.
     unclean: BTreeSet<PathBuf>,
@@ -86,11 +88,15 @@ impl Target {
                 _ => {}
             }
         }
+        let contents = Contents::read(&fs, path)?;
+        let is_history =
+            contents.lists_history || exists(&*fs, &path.join(crate::format::history::FILE))?;
         Ok(Self {
             checkpoints: Checkpoints::read(&fs, path)?,
-            contents: Contents::read(&fs, path)?,
+            contents,
             incomplete: read_incomplete(&*fs, path)?,
             inherited_losses: BTreeMap::new(),
+            is_history,
             fs,
             path: path.to_path_buf(),
             logs,
@@ -99,6 +105,10 @@ impl Target {
             has_completed: false,
             _lock: lock,
         })
+    }
+
+    pub(super) fn has_logs(&self) -> bool {
+        !self.logs.is_empty()
     }
 
     pub(super) fn holds(&self, partition: &TopicPartition) -> bool {
@@ -122,6 +132,16 @@ impl Target {
 
     pub(super) fn dir_of(&self, partition: &TopicPartition) -> PathBuf {
         self.path.join(partition.to_string())
+    }
+
+    pub(super) fn dirs_of_topic(&self, topic: &str) -> impl Iterator<Item = PathBuf> {
+        let partitions = self.logs.iter().filter(move |log| *log.topic == *topic);
+        partitions.map(|partition| self.dir_of(partition))
+    }
+
+    /// Whether the log in `dir` was shut down cleanly.
+    pub(super) fn is_clean(&self, dir: &Path) -> bool {
+        !self.unclean.contains(dir)
     }
 
     /// Where a log is while it is created or removed. Any load deletes a directory of this name.
@@ -156,6 +176,21 @@ impl Target {
         if !self.inherited_losses.contains_key(name) {
             self.incomplete.remove(name);
         }
+    }
+
+    /// Durably removes the marks of logs whose gaps are about to be reported.
+    pub(super) fn mark_reported<'a>(
+        &mut self,
+        logs: impl Iterator<Item = &'a TopicPartition>,
+    ) -> Result<()> {
+        let before = self.incomplete.clone();
+        for log in logs {
+            self.incomplete.remove(&log.to_string());
+        }
+        if self.incomplete == before {
+            return Ok(());
+        }
+        self.store_incomplete()
     }
 
     pub(super) fn store_incomplete(&mut self) -> Result<()> {

@@ -38,7 +38,7 @@ macro_rules! growable {
 
 growable! {
     klog_error klog_manager_options klog_manager_info klog_log_options klog_log_info klog_append_options
-    klog_append_result klog_read_options klog_read_result klog_timestamp_offset
+    klog_append_result klog_read_options klog_read_result klog_timestamp_offset klog_topic_cursor_options
     klog_epoch_offset klog_retain_result klog_tick_result klog_metric klog_open_progress
     klog_clean_options klog_clean_result klog_clean_progress
     klog_view_info klog_job_progress klog_table_options klog_table_result

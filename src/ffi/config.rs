@@ -38,6 +38,24 @@ pub unsafe extern "C" fn klog_config_create(
     })
 }
 
+/// The configuration of an options struct: its `config`, or else `empty`, and then its `properties`. `None` if it has neither.
+pub(super) fn config_of_options(
+    config: klog_config,
+    properties: *const c_char,
+    empty: fn() -> ConfigSet,
+) -> crate::error::Result<Option<ConfigSet>> {
+    let mut set = None;
+    if config.id != 0 {
+        set = Some(handles::with_config(config, |set| Ok(set.clone()))?);
+    }
+    if !properties.is_null() {
+        let text = text_bytes(properties, super::args::NTS, "opts.properties")?;
+        let loaded = set.get_or_insert_with(empty).load_properties(text);
+        loaded.map_err(|e| e.context("opts.properties"))?;
+    }
+    Ok(set)
+}
+
 /// Writes a new handle, or the null handle with the failure.
 pub(crate) fn put_handle<H>(
     out: *mut H,

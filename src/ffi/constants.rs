@@ -184,6 +184,11 @@ pub const KLOG_ALL_PARTITIONS: i32 = -1;
 /// As the expected offset of a key: the key has no record, or its latest one is a tombstone.
 pub const KLOG_KEY_ABSENT: i64 = -1;
 
+/// A topic's cursor: wait for new records at the end, instead of returning KLOG_ERR_END.
+pub const KLOG_CURSOR_FOLLOW: u32 = 1;
+/// A topic's cursor: merge the partitions by timestamp.
+pub const KLOG_CURSOR_MERGE: u32 = 2;
+
 /// klog_cursor_resume without a valid position: start at KLOG_OFFSET_EARLIEST.
 pub const KLOG_RESET_EARLIEST: u32 = 0;
 /// klog_cursor_resume without a valid position: start at KLOG_OFFSET_LATEST.

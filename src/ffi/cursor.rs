@@ -142,6 +142,11 @@ pub unsafe extern "C" fn klog_cursor_next(
             let max = places.len().min(open.max_records);
             take(open, ending, out, max)?;
             let given = open.cursor.given_last();
+            let unused = lend_header(Header {
+                key: &[],
+                value: None,
+            });
+            open.headers.resize(given.header_count(), unused);
             lend_all(given, places, &mut open.headers);
             let (count, first) = (given.len(), given.get(0).map(|record| record.offset.0));
             finish(open, out, count, first, 0)
@@ -149,14 +154,13 @@ pub unsafe extern "C" fn klog_cursor_next(
     })
 }
 
-/// Fills `places` with the records, whose headers point into `headers`.
+/// Fills `places` with the records, whose headers point into `headers`. That has one place for each header.
 #[inline(never)]
-fn lend_all(given: RecordSlice<'_>, places: &mut [klog_record], headers: &mut Vec<klog_header>) {
-    let unused = lend_header(Header {
-        key: &[],
-        value: None,
-    });
-    headers.resize(given.header_count(), unused);
+pub(super) fn lend_all(
+    given: RecordSlice<'_>,
+    places: &mut [klog_record],
+    mut headers: &mut [klog_header],
+) {
     if headers.is_empty() {
         let mut places = places;
         for batch in given.batches() {
@@ -168,7 +172,6 @@ fn lend_all(given: RecordSlice<'_>, places: &mut [klog_record], headers: &mut Ve
         }
         return;
     }
-    let mut headers = headers.as_mut_slice();
     for (place, record) in places.iter_mut().zip(given.iter()) {
         let own = headers
             .split_off_mut(..record.headers.len())

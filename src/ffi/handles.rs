@@ -15,9 +15,10 @@ use once_cell::sync::OnceCell;
 use super::appender::Appending;
 use super::guard::Call;
 use super::table::OpenTableCursor;
+use super::topic_cursor::OpenTopicCursor;
 use super::types::{
     klog_appender, klog_config, klog_cursor, klog_events, klog_job, klog_log, klog_manager,
-    klog_table, klog_table_cursor, klog_view, klog_waiter, klog_write_batch,
+    klog_table, klog_table_cursor, klog_topic_cursor, klog_view, klog_waiter, klog_write_batch,
 };
 use super::write::OpenWriteBatch;
 use crate::config::ConfigSet;
@@ -56,6 +57,7 @@ pub(crate) enum Kind {
     Store = 14,
     Subscription = 15,
     Transaction = 16,
+    TopicCursor = 17,
 }
 
 /// An object behind a handle.
@@ -64,7 +66,8 @@ pub(crate) enum Object {
     Manager(OpenManager),
     Log(OpenLog),
     WriteBatch(Box<OpenWriteBatch>),
-    Cursor(Box<CursorSlot>),
+    Cursor(Box<CursorSlot<OpenCursor>>),
+    TopicCursor(Box<CursorSlot<OpenTopicCursor>>),
     Events(EventStream, Arc<AtomicBool>),
     /// Held until it is taken out: nothing else is done with one.
     View(#[allow(dead_code)] View),
@@ -123,8 +126,8 @@ impl Drop for OpenLog {
 }
 
 /// A cursor that takes one call at a time.
-pub(crate) struct CursorSlot {
-    cursor: Mutex<OpenCursor>,
+pub(crate) struct CursorSlot<C> {
+    cursor: Mutex<C>,
     poison: Arc<AtomicBool>,
     /// Ends a call that waits in it when it is closed.
     pub(crate) ending: Ending,
@@ -432,6 +435,18 @@ pub(crate) fn add_cursor(cursor: OpenCursor, poison: Arc<AtomicBool>) -> Result<
     add(Kind::Cursor, Object::Cursor(Box::new(slot))).map(|id| klog_cursor { id })
 }
 
+pub(crate) fn add_topic_cursor(
+    cursor: OpenTopicCursor,
+    poison: Arc<AtomicBool>,
+) -> Result<klog_topic_cursor> {
+    let slot = CursorSlot {
+        cursor: Mutex::new(cursor),
+        poison,
+        ending: Ending::default(),
+    };
+    add(Kind::TopicCursor, Object::TopicCursor(Box::new(slot))).map(|id| klog_topic_cursor { id })
+}
+
 pub(crate) fn add_events(events: EventStream, poison: Arc<AtomicBool>) -> Result<klog_events> {
     add(Kind::Events, Object::Events(events, poison)).map(|id| klog_events { id })
 }
@@ -604,6 +619,23 @@ pub(crate) fn with_cursor<T>(
     };
     let _poison = check_poison(call, &slot.poison, Access::Look)?;
     let mut open = slot.cursor.try_lock().ok_or_else(|| busy(Kind::Cursor))?;
+    work(&mut open, &slot.ending)
+}
+
+pub(crate) fn with_topic_cursor<T>(
+    call: &Call,
+    cursor: klog_topic_cursor,
+    work: impl FnOnce(&mut OpenTopicCursor, &Ending) -> Result<T>,
+) -> Result<T> {
+    let entry = find(Kind::TopicCursor, cursor.id)?;
+    let Object::TopicCursor(slot) = &entry.object else {
+        return Err(wrong_object());
+    };
+    let _poison = check_poison(call, &slot.poison, Access::Look)?;
+    let mut open = slot
+        .cursor
+        .try_lock()
+        .ok_or_else(|| busy(Kind::TopicCursor))?;
     work(&mut open, &slot.ending)
 }
 

@@ -1,9 +1,13 @@
 //! Verification and online backup.
 
 use std::ffi::c_char;
+use std::ptr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::args::{check_flags, check_output, check_required, copy_growable, give_text, path};
+use super::args::{
+    check_flags, check_output, check_required, copy_growable, give_text, path, text,
+};
 use super::config::put_handle;
 use super::constants::{KLOG_BACKUP_OVERWRITE, KLOG_BACKUP_PRUNE};
 use super::guard::guard;
@@ -11,7 +15,7 @@ use super::handles::{self, Kind, Removed};
 use super::manager::lines;
 use super::types::{klog_error, klog_job, klog_job_progress, klog_status};
 use crate::backup::BackupOptions;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::io::{Deadline, RealFs};
 use crate::long_call::Job;
 
@@ -50,7 +54,14 @@ pub unsafe extern "C" fn klog_backup_start(
     err: *mut klog_error,
 ) -> klog_status {
     guard("klog_backup_start", err, |_| {
-        start_backup((dir, dir_len), (target, target_len), 0, out)
+        start_backup(
+            (dir, dir_len),
+            (target, target_len),
+            0,
+            0,
+            (ptr::null(), 0),
+            out,
+        )
     })
 }
 
@@ -70,7 +81,51 @@ pub unsafe extern "C" fn klog_backup_start_with(
     err: *mut klog_error,
 ) -> klog_status {
     guard("klog_backup_start_with", err, |_| {
-        start_backup((dir, dir_len), (target, target_len), flags, out)
+        start_backup(
+            (dir, dir_len),
+            (target, target_len),
+            flags,
+            0,
+            (ptr::null(), 0),
+            out,
+        )
+    })
+}
+
+/// As klog_backup_start_with, for a target that keeps more than dir, as `klog copy --keep --group` does.
+///
+/// A positive keep_ms makes target a history: its logs keep their records for that long, whatever dir deletes, and with -1
+/// forever. target stores the choice, and 0 leaves it as it is. Compacted logs still follow their source. Records that dir
+/// has deleted before they were copied fail one job with KLOG_ERR_OFFSET_OUT_OF_RANGE.
+///
+/// With a group, the job then commits the end of each copied log for it in dir. A topic that lists the group in
+/// klog.retention.groups keeps the records that are not copied yet.
+///
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir, target and out are required; group may be null with
+/// group_len 0; err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub unsafe extern "C" fn klog_backup_start_keeping(
+    dir: *const c_char,
+    dir_len: usize,
+    target: *const c_char,
+    target_len: usize,
+    flags: u32,
+    keep_ms: i64,
+    group: *const c_char,
+    group_len: usize,
+    out: *mut klog_job,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_backup_start_keeping", err, |_| {
+        start_backup(
+            (dir, dir_len),
+            (target, target_len),
+            flags,
+            keep_ms,
+            (group, group_len),
+            out,
+        )
     })
 }
 
@@ -78,12 +133,26 @@ fn start_backup(
     dir: (*const c_char, usize),
     target: (*const c_char, usize),
     flags: u32,
+    keep_ms: i64,
+    group: (*const c_char, usize),
     out: *mut klog_job,
 ) -> Result<()> {
     check_required(out, "out")?;
     let start = || {
         check_flags(flags, KLOG_BACKUP_OVERWRITE | KLOG_BACKUP_PRUNE, "flags")?;
+        let keep = match keep_ms {
+            0 => None,
+            -1 => Some(Duration::MAX),
+            1.. => Some(Duration::from_millis(keep_ms.unsigned_abs())),
+            _ => {
+                return Err(Error::invalid_argument(format!(
+                    "keep_ms is {keep_ms}; expected -1, 0 or more"
+                )));
+            }
+        };
+        let group = Some(text(group.0, group.1, "group")?).filter(|group| !group.is_empty());
         let options = BackupOptions {
+            keep,
             overwrite: flags & KLOG_BACKUP_OVERWRITE != 0,
             prune: flags & KLOG_BACKUP_PRUNE != 0,
             ..BackupOptions::default()
@@ -92,7 +161,7 @@ fn start_backup(
             path(dir.0, dir.1, "dir")?,
             path(target.0, target.1, "target")?,
         );
-        Job::backup_with(Arc::new(RealFs), &dir, &target, options)
+        Job::backup_for_group(Arc::new(RealFs), &dir, &target, options, group)
     };
     put_handle(out, start().and_then(handles::add_job), klog_job { id: 0 })
 }

@@ -38,6 +38,8 @@ layout! {
     klog_manager { id }
     klog_log { id }
     klog_cursor { id }
+    klog_topic_cursor { id }
+    klog_topic_cursor_options { struct_size, flags, from_ms, until_ms, group, memory_bytes, isolation, reserved0, reserved }
     klog_cancel { id }
     klog_events { id }
     klog_view { id }
@@ -56,13 +58,13 @@ layout! {
     }
     klog_manager_options {
         struct_size, flags, dirs, dir_count, config, background_threads, recovery_threads, now_ms, broker_epoch,
-        reserved,
+        properties, reserved,
     }
     klog_manager_info {
         struct_size, flags, logs, segments_recovered, bytes_truncated, indexes_rebuilt, dirs_online, dirs_offline,
         open_handles, pinned_bytes, reserved,
     }
-    klog_log_options { struct_size, flags, topic_id, config, dir, dir_len, reserved }
+    klog_log_options { struct_size, flags, topic_id, config, dir, dir_len, properties, reserved }
     klog_log_info {
         struct_size, flags, partition, latest_epoch, topic_id, log_start_offset, high_watermark, last_stable_offset,
         log_end_offset, recovery_point, first_dirty_offset, segments, bytes, producers, reserved,

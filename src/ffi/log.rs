@@ -7,7 +7,7 @@ use super::args::{
     check_flags, check_output, check_required, check_reserved, copy_growable, path, read_input,
     size, topic,
 };
-use super::config::put_handle;
+use super::config::{config_of_options, put_handle};
 use super::constants::*;
 use super::guard::guard;
 use super::handles::{self, Access, Kind, Object, OpenLog, Removed};
@@ -16,6 +16,7 @@ use super::types::{
     klog_config, klog_error, klog_log, klog_log_info, klog_log_options, klog_manager, klog_status,
     klog_timestamp_offset,
 };
+use crate::config::ConfigSet;
 use crate::error::{Error, Result};
 use crate::format::names::{check_partition, check_topic};
 use crate::format::uuid::Uuid;
@@ -121,12 +122,8 @@ fn open_log(
     options: &klog_log_options,
 ) -> Result<Arc<Log>> {
     let topic_id = (options.flags & KLOG_LOG_HAS_TOPIC_ID != 0).then_some(Uuid(options.topic_id));
-    let mut overrides = None;
-    if options.config.id != 0 {
-        overrides = Some(handles::with_config(options.config, |set| {
-            set.topic_overrides()
-        })?);
-    }
+    let set = config_of_options(options.config, options.properties, ConfigSet::topic)?;
+    let overrides = set.map(|set| set.topic_overrides()).transpose()?;
     let is_manual = options.flags & KLOG_LOG_MANUAL_HW != 0;
     // Checked before anything is made.
     if let Some(overrides) = &overrides {

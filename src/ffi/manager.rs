@@ -12,7 +12,7 @@ use super::args::{
     array, check_flags, check_output, check_required, check_reserved, copy_growable, give_text,
     path, read_input, size, text,
 };
-use super::config::put_handle;
+use super::config::{config_of_options, put_handle};
 use super::constants::*;
 use super::guard::{Call, guard};
 use super::handles::{self, Access, OpenManager};
@@ -163,11 +163,8 @@ fn open(options: &klog_manager_options) -> Result<OpenManager> {
 }
 
 fn resolve(options: &klog_manager_options) -> Result<Arc<Resolved>> {
-    let set = match options.config.id {
-        0 => ConfigSet::broker(),
-        _ => handles::with_config(options.config, |set| Ok(set.clone()))?,
-    };
-    Ok(Arc::new(set.resolve()?))
+    let set = config_of_options(options.config, options.properties, ConfigSet::broker)?;
+    Ok(Arc::new(set.unwrap_or_else(ConfigSet::broker).resolve()?))
 }
 
 fn wants_background(options: &klog_manager_options) -> Result<bool> {

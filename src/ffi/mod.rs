@@ -47,6 +47,7 @@ pub mod table;
 pub mod testing;
 pub(crate) mod tokens;
 pub mod topic_config;
+pub mod topic_cursor;
 pub mod truncate;
 pub mod types;
 pub mod version;

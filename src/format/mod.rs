@@ -22,6 +22,7 @@ pub(crate) mod dir_limit;
 pub mod epoch_checkpoint;
 pub(crate) mod group_file;
 pub(crate) mod group_notes;
+pub(crate) mod history;
 pub(crate) mod incomplete;
 pub(crate) mod inventory;
 pub(crate) mod journal;

@@ -22,7 +22,7 @@ use crate::format::names::{
     DirKind, SegmentFile, SegmentFileKind, classify_dir, parse_topic_partition,
 };
 use crate::format::{
-    dir_limit, epoch_checkpoint, group_file, journal, log_properties, meta_properties,
+    dir_limit, epoch_checkpoint, group_file, history, journal, log_properties, meta_properties,
     partition_metadata, store_file, writer_history,
 };
 use crate::io::{EntryKind, FileSystem, OpenMode, exists, read_parsed};
@@ -34,13 +34,14 @@ const BYTES_MAX: u64 = 256 << 20;
 const PIECE_BYTES: u64 = 256 << 10;
 
 /// The files of a log directory itself that an inventory lists. The clean-shutdown marker is left out, because it only saves time.
-pub(crate) const DIR_FILES: [&str; 10] = [
+pub(crate) const DIR_FILES: [&str; 11] = [
     BOOTSTRAP,
     CLEANER_FILE,
     HIGH_WATERMARK_FILE,
     LOG_START_FILE,
     RECOVERY_POINT_FILE,
     REPLICA_FILE,
+    history::FILE,
     journal::USED_FILE,
     dir_limit::FILE,
     meta_properties::FILE,

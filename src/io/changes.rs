@@ -17,6 +17,8 @@ use crate::io::sync::{Mutex, MutexGuard};
 
 /// How long the absence of notices is trusted. There is none when a higher directory is renamed, for example.
 pub(crate) const PERIOD: Duration = Duration::from_secs(5);
+/// Each log is read again after a period, so there is a further period for each this many.
+const DIRS_PER_PERIOD: usize = 256;
 /// All processes of a user share the kernel's limit of watches.
 const DIRS_MAX: usize = 4096;
 /// With more changed names than this, all count as changed.
@@ -240,13 +242,14 @@ impl DirWatch {
             let Watched {
                 numbers, versions, ..
             } = state.dirs.get(&self.id)?;
+            let periods = u32::try_from(state.dirs.len().div_ceil(DIRS_PER_PERIOD)).ok()?;
             Some(Versions {
                 entries: numbers[DIR].map(|_| versions[DIR])?,
                 parent: numbers[PARENT].map(|_| versions[PARENT])?,
                 file: numbers[FILE].map(|_| versions[FILE]),
                 expires: *state
                     .expires
-                    .get_or_insert_with(|| Deadline::within(PERIOD)),
+                    .get_or_insert_with(|| Deadline::within(PERIOD * periods)),
             })
         })
     }

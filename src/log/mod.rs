@@ -92,6 +92,7 @@ pub use append_options::{
 };
 pub(crate) use corruption_rules::{CorruptionRules, Custody};
 pub use counters::LogCounts;
+pub(crate) use cursor::CursorBuffers;
 pub(crate) use cursor::SharedTruncations;
 pub use cursor::{ControlRecords, Cursor, CursorOptions, RecordSlice};
 pub(crate) use dir::spill::has_spilled;

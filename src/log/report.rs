@@ -53,6 +53,18 @@ pub struct Finding {
     pub text: String,
 }
 
+impl Finding {
+    /// Whether it only says that recovery has scanned a segment, and found all of it intact.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_clean_scan(&self) -> bool {
+        let rest = self.text.split_once("(not known to be flushed)");
+        let is_intact =
+            |rest: &str| rest.is_empty() || rest.ends_with("unused bytes after the last batch");
+        self.kind == FindingKind::Recovered && rest.is_some_and(|(_, rest)| is_intact(rest))
+    }
+}
+
 impl fmt::Display for Finding {
     /// Writes five tab-separated fields: kind, directory, topic-partition, status name and text. A missing field is `-`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -174,7 +174,17 @@ impl Manager {
         partition: &TopicPartition,
         options: &CreateOptions,
     ) -> Result<Arc<Log>> {
-        self.lifecycle.existing(self.log(partition)?, options)
+        let advise = |error: Error| match (error.kind(), self.access()) {
+            (ErrorKind::UnknownTopicOrPartition, Access::Own) => {
+                error.because("check the name, or open it with the option to create it".to_owned())
+            }
+            (ErrorKind::UnknownTopicOrPartition, Access::ReadOnly) => error.because(
+                "check the name, or refresh the manager once the owner has created it".to_owned(),
+            ),
+            _ => error,
+        };
+        self.lifecycle
+            .existing(self.log(partition).map_err(advise)?, options)
     }
 
     /// Deletes a log. When this returns, no call finds it and its name can be reused. Its handles return
@@ -255,6 +265,11 @@ impl Manager {
     /// logs. Does nothing in a manager that owns its directories.
     pub fn refresh(&self) -> Result<()> {
         self.lifecycle.refresh()
+    }
+
+    /// Whether [`Self::refresh`] is known to find no new log.
+    pub(crate) fn has_all_logs(&self) -> bool {
+        self.lifecycle.has_all_logs()
     }
 
     /// As [`Self::refresh`], for one log. If the log was deleted, this succeeds and the next call on the log fails.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{DirOpening, OpenCounts, OpenProgress};
 use crate::error::{Error, ErrorKind};
-use crate::log::{Event, Finding, FindingKind, LoadNotes};
+use crate::log::{Event, EventKind, Finding, FindingKind, LoadNotes};
 use crate::types::{TimestampMs, TopicPartition};
 
 #[derive(Default)]
@@ -81,10 +81,27 @@ impl Report {
         self.progress.dirs()
     }
 
-    /// The findings as events. Omits the offline directories, because every new listener receives a separate event about each of those.
+    /// The findings as events. The segments that were only scanned share one event for each directory. Omits the offline directories,
+    /// because every new listener receives a separate event about each of those.
     pub(super) fn events(&self, time: TimestampMs) -> impl Iterator<Item = Event> {
-        let all = self.findings.iter();
-        all.filter(|finding| finding.kind != FindingKind::Failed || finding.partition.is_some())
-            .map(move |finding| Event::of_finding(finding, time))
+        let mut events = Vec::new();
+        for of_dir in self.findings.chunk_by(|a, b| a.dir == b.dir) {
+            let scans = of_dir.iter().filter(|found| found.is_clean_scan()).count();
+            if scans > 1 {
+                events.push(Event {
+                    dir: Some(of_dir[0].dir.clone()),
+                    count: Some(scans as u64),
+                    text: format!("the last shutdown was not clean; {scans} segments were checked, and are intact"),
+                    ..Event::new(EventKind::Recovered, time)
+                });
+            }
+            for found in of_dir {
+                let is_offline_dir = found.kind == FindingKind::Failed && found.partition.is_none();
+                if !(is_offline_dir || scans > 1 && found.is_clean_scan()) {
+                    events.push(Event::of_finding(found, time));
+                }
+            }
+        }
+        events.into_iter()
     }
 }

@@ -455,6 +455,17 @@ impl Segment {
         reader
     }
 
+    /// As [`Self::reader`], but starts at or shortly before the offset `target`.
+    pub(crate) fn reader_from(
+        &self,
+        target: Offset,
+        limit: Offset,
+        consumer: Consumer,
+    ) -> Result<BatchReader<'_>> {
+        let scan = self.reader(limit, consumer).into_scan();
+        self.reader_near(scan, target, limit, consumer)
+    }
+
     /// Returns whether the offset index file has an entry for `batch`. The file may be unchecked, but an entry with exactly the
     /// batch's position and last offset is still evidence that the batch is real.
     fn has_stored_entry(&self, batch: &Scanned) -> Result<bool> {

@@ -18,6 +18,7 @@ mod space;
 mod tables;
 pub(crate) mod tail;
 pub(crate) mod tombstones;
+mod topic_cursor;
 mod wait;
 mod wait_line;
 mod waiter;
@@ -36,6 +37,7 @@ pub(crate) use patience::{Look, wait_for};
 pub(crate) use sleepers::Sleepers;
 pub use space::wait_for_space;
 pub use tables::TableOptions;
+pub use topic_cursor::{TopicCursor, TopicCursorOptions, TopicRecords, TopicStart};
 pub use wait::{
     kind_of, next_records_waiting, read_waiting, view_unchecked_waiting, view_waiting, wait,
     wait_for_owner,

@@ -495,6 +495,14 @@ impl<T: Tag> Waiter<T> {
         )
     }
 
+    /// Makes its descriptor readable at `deadline`, until the next poll, although that may return nothing.
+    pub(super) fn set_alarm(&self, deadline: Deadline) {
+        let mut state = self.shared.state.lock();
+        // No entry has the id 0.
+        state.timeouts.insert((deadline, 0));
+        self.shared.set_timer(&mut state);
+    }
+
     /// The number of its descriptor, which is readable while [`Self::poll`] has something to answer. It is closed when this is
     /// dropped.
     #[must_use]

@@ -28,6 +28,7 @@ use klog::unstable::ffi::store::{
 };
 use klog::unstable::ffi::table::*;
 use klog::unstable::ffi::topic_config::*;
+use klog::unstable::ffi::topic_cursor::*;
 use klog::unstable::ffi::truncate::*;
 use klog::unstable::ffi::types::*;
 use klog::unstable::ffi::view::*;
@@ -39,6 +40,8 @@ use crate::calls::*;
 use klog::unstable::ffi::testing::panic_in;
 
 const TABLE: klog_table = klog_table { id: 0 };
+const TOPIC_CURSOR: klog_topic_cursor = klog_topic_cursor { id: 0 };
+const NO_TOKEN: klog_cancel = klog_cancel { id: 0 };
 const TABLE_CURSOR: klog_table_cursor = klog_table_cursor { id: 0 };
 
 // The hook is one for the process: these run one after the other.
@@ -335,6 +338,39 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
             klog_table_cursor_next(TABLE_CURSOR, null_mut(), 0, null_mut(), null_mut(), e)
         },
         "klog_table_cursor_close" => klog_table_cursor_close(TABLE_CURSOR),
+        "klog_topic_cursor_open" => unsafe {
+            klog_topic_cursor_open(owner, null(), 0, null(), null_mut(), null_mut(), e)
+        },
+        "klog_topic_cursor_next" => unsafe {
+            klog_topic_cursor_next(
+                TOPIC_CURSOR,
+                null_mut(),
+                null_mut(),
+                0,
+                null_mut(),
+                0,
+                NO_TOKEN,
+                e,
+            )
+        },
+        "klog_topic_cursor_next_packed" => unsafe {
+            klog_topic_cursor_next_packed(
+                TOPIC_CURSOR,
+                null_mut(),
+                0,
+                null_mut(),
+                0,
+                null_mut(),
+                0,
+                NO_TOKEN,
+                e,
+            )
+        },
+        "klog_topic_cursor_commit" => unsafe { klog_topic_cursor_commit(TOPIC_CURSOR, 0, e) },
+        "klog_topic_cursor_close" => klog_topic_cursor_close(TOPIC_CURSOR),
+        "klog_backup_start_keeping" => unsafe {
+            klog_backup_start_keeping(null(), 0, null(), 0, 0, 0, null(), 0, null_mut(), e)
+        },
         "klog_verify_start" => unsafe { klog_verify_start(null(), 0, null_mut(), e) },
         "klog_backup_start_with" => unsafe {
             klog_backup_start_with(null(), 0, null(), 0, 0, null_mut(), e)

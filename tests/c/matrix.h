@@ -30,6 +30,7 @@ static klog_log opened_log;
 static klog_write_batch write_batch;
 static klog_appender appender;
 static klog_cursor cursor;
+static klog_topic_cursor topic_cursor;
 static klog_view view;
 static klog_table table;
 static klog_table_cursor table_cursor;
@@ -95,6 +96,7 @@ static klog_record one_record(void) {
 static void begin(void) {
     klog_manager_options options = KLOG_INIT(klog_manager_options);
     klog_log_options create = KLOG_INIT(klog_log_options);
+    klog_topic_cursor_options in_group = KLOG_INIT(klog_topic_cursor_options);
     klog_view_info info = KLOG_INIT(klog_view_info);
     klog_read_result result = KLOG_INIT(klog_read_result);
     snprintf(path, sizeof path, "%s/%d", root, directories);
@@ -129,6 +131,8 @@ static void begin(void) {
     MUST(klog_appender_flush(appender, -1, &err));
     MUST(klog_waiter_open(manager, &waiter, NULL, &err));
     MUST(klog_cursor_open(opened_log, 0, NULL, &cursor, &err));
+    in_group.group = "topic";
+    MUST(klog_topic_cursor_open(manager, "t", 1, &in_group, &topic_cursor, NULL, &err));
     MUST(klog_view_open(opened_log, 0, NULL, &view, &info, &err));
     MUST(klog_table_open(manager, "t", 1, 0, NULL, &table, &err));
     MUST(klog_table_cursor_open(table, &table_cursor, &err));
@@ -205,6 +209,7 @@ static void end(void) {
     klog_appender_close(appender, KLOG_CLOSE_DISCARD, NULL);
     klog_waiter_close(waiter);
     klog_cursor_close(cursor);
+    klog_topic_cursor_close(topic_cursor);
     klog_view_close(view);
     klog_table_cursor_close(table_cursor);
     klog_table_close(table);

@@ -30,6 +30,7 @@ mod examples;
 mod get;
 mod group_offsets;
 mod groups;
+mod history;
 mod hostile;
 mod live_directory;
 mod lost_segments;

@@ -259,6 +259,24 @@ void tables(const std::filesystem::path &dir) {
     CHECK(manager.table("t", 3, {10}).status() == KLOG_ERR_LIMIT);
 }
 
+void topics(const std::filesystem::path &dir) {
+    klog::Manager manager = MUST(klog::Manager::open(dir / "topics", {KLOG_OPEN_CREATE_DIRS}));
+    MUST(MUST(manager.log("t", 0, {KLOG_LOG_CREATE})).append("k", "late", base_time + 1));
+    MUST(MUST(manager.log("t", 4, {KLOG_LOG_CREATE})).append("k", "early", base_time));
+    klog::TopicCursor cursor = MUST(manager.topic_cursor("t", {KLOG_CURSOR_MERGE, "g"}));
+    const klog::Records records = MUST(cursor.next());
+    CHECK(records.size() == 2 && records[0].value_text() == "early" && cursor.partition(0) == 4 && cursor.partition(1) == 0);
+    MUST(cursor.commit());
+    CHECK(MUST(cursor.next()).empty() && cursor.fd() == -1);
+    MUST(MUST(klog::Job::backup(dir / "topics", dir / "history", 0, std::chrono::milliseconds(-1), "h")).wait());
+    CHECK(std::filesystem::exists(dir / "history" / "klog.history"));
+    for (const char *group : {"g", "h"}) {
+        cursor = MUST(manager.topic_cursor("t", {KLOG_CURSOR_FOLLOW, group}));
+        CHECK(MUST(cursor.next(std::chrono::milliseconds(1))).empty() && cursor.fd() >= 0);
+    }
+    CHECK(manager.topic_cursor("other").status() == KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION);
+}
+
 void queue(const std::filesystem::path &dir) {
     klog::Manager manager = MUST(klog::Manager::open(dir / "queue", {KLOG_OPEN_CREATE_DIRS}));
     klog::Log log = MUST(manager.log("q", 0, {KLOG_LOG_CREATE}));
@@ -757,6 +775,7 @@ int main(int argc, char **argv) {
     tail(dir);
     directories(dir);
     tables(dir);
+    topics(dir);
     queue(dir);
     jobs(dir);
     writes(dir);

@@ -36,5 +36,6 @@ mod retention;
 mod tables;
 mod throttle;
 mod topic_config;
+mod topic_cursor;
 mod writer_history;
 mod zero_fill;

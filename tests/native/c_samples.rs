@@ -39,11 +39,11 @@ fn every_sample_is_short_and_tested_here() {
     let all = [
         "append",
         "appender",
-        "archive",
         "changelog",
         "compaction",
         "epoll",
         "fetch",
+        "follow",
         "outbox",
         "poll",
         "processor",
@@ -56,8 +56,8 @@ fn every_sample_is_short_and_tested_here() {
     assert_eq!(names, all);
     for name in &names {
         let text = std::fs::read_to_string(format!("{ROOT}/bindings/c/{name}.c")).unwrap();
-        // These also copy files durably or decode records of any shape, which C needs more lines for.
-        let is_longer = ["archive", "compaction", "fetch"].contains(&name.as_str());
+        // These also decode records of any shape, which C needs more lines for.
+        let is_longer = ["compaction", "fetch"].contains(&name.as_str());
         let limit = if is_longer { 140 } else { 80 };
         assert!(text.lines().count() < limit, "{name}");
         assert!(text.contains(&format!("Usage: {name} DIR")), "{name}");
@@ -131,34 +131,6 @@ fn retention_tells_first_and_then_does_it() {
 }
 
 #[test]
-fn archive_deletes_nothing_that_it_has_not_copied() {
-    let scratch = scratch();
-    let dir = scratch.path();
-    let mut archive = Command::new(sample(dir, "archive"));
-    archive.args(["data", "copies"]).current_dir(dir);
-    let expected = format!("{ROOT}/bindings/go/examples/archive/output.txt");
-    let expected = std::fs::read_to_string(expected).unwrap();
-    assert_eq!(printed(&mut archive), expected);
-
-    // A directory with the temporary name makes the copy fail.
-    let temporary = dir.join("copies/segment.tmp");
-    std::fs::create_dir(&temporary).unwrap();
-    assert_eq!(archive.output().unwrap().status.code(), Some(1));
-    let name = "00000000000000000200.log";
-    let segment = std::fs::read(dir.join("data/sample-audit-0").join(name)).unwrap();
-
-    // The next run finds a temporary file, as after a kill.
-    std::fs::remove_dir(&temporary).unwrap();
-    std::fs::write(&temporary, vec![0; 20_000]).unwrap();
-    let output = printed(&mut archive);
-    let last_line = "deleted 4 segments, start offset 800\n";
-    assert!(output.ends_with(last_line), "{output}");
-    assert_eq!(std::fs::read_dir(dir.join("copies")).unwrap().count(), 6);
-    let copy = std::fs::read(dir.join("copies").join(name)).unwrap();
-    assert_eq!(copy, segment);
-}
-
-#[test]
 fn epoll_hears_of_what_comes() {
     assert_eq!(said("epoll"), "0: tick\n1: tick\n2: tick\n");
     assert_eq!(said("poll"), said("epoll"));
@@ -226,9 +198,8 @@ fn samples_are_clean_under_valgrind() {
         } else if name == "replay" {
             printed(Command::new(sample(scratch.path(), "recorder")).arg(&data));
             run_watched(&program, &[&data, Path::new("0")]);
-        } else if name == "archive" {
-            run_watched(&program, &[&data, &scratch.path().join("copies")]);
-        } else {
+        } else if name != "follow" {
+            // The follower never ends. tests/samples/check.py runs it.
             run_watched(&program, &[&data]);
         }
     }

@@ -149,6 +149,7 @@ fn the_libraries_have_their_names_their_symbols_and_nothing_else() {
         "klog_running_job.hpp",
         "klog_store.hpp",
         "klog_table.hpp",
+        "klog_topic_cursor.hpp",
         "klog_warnings.hpp",
         "klog_workers.hpp",
         "klog_write.hpp",

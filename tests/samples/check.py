@@ -312,6 +312,33 @@ class Samples(unittest.TestCase):
         for language in LANGUAGES:
             self.assertEqual([text for _, text in self.replay(language, 0)], [*expected, "last"])
 
+    def test_a_follower_reports_what_it_has_missed_and_gets_new_lines(self):
+        def read_until(follower, text):
+            lines = [""]
+            while not lines[-1].endswith(f" {text}\n"):
+                lines.append(follower.stdout.readline())
+                self.assertTrue(lines[-1], lines[-3:])
+            return lines[1:]
+
+        for language in LANGUAGES:
+            self.data, runs = self.scratch / language, []
+            for recorded in ["old\n", ("x" * 100_000 + "\n") * 200]:
+                self.run_sample("c", "recorder", self.data, stdin=recorded)
+                pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
+                with subprocess.Popen(command(language, "follow", self.data), **pipes) as follower:
+                    watchdog = threading.Timer(TIMEOUT, follower.kill)
+                    watchdog.start()
+                    runs.append([])
+                    # The follower has committed the first line once it prints the second.
+                    for text in ["first", "second"]:
+                        self.run_sample("c", "recorder", self.data, stdin=text)
+                        runs[-1] += read_until(follower, text)
+                    watchdog.cancel()
+                    follower.kill()
+            self.assertEqual(runs[0], ["0 0 old\n", "0 1 first\n", "0 2 second\n"], language)
+            gap = re.search(r"offsets [23]\.\.(\d+) were deleted before they were read", runs[1][0])
+            self.assertEqual([int(line.split()[1]) for line in runs[1][1:]], list(range(int(gap[1]), 205)), language)
+
     def test_a_recorder_and_a_replay_keep_every_byte_of_a_line(self):
         lines = [b"carriage\rreturn\r", b"\xff\xfe not UTF-8", b"", b"zero\0byte", "caf\u00e9".encode()]
         for language in LANGUAGES:
@@ -355,7 +382,7 @@ class Samples(unittest.TestCase):
     def test_wrong_arguments_print_the_usage(self):
         cases = [[name, *words] for name in [*WRITERS, "fetch"] for words in ([], ["--help"], ["data", "1x"])]
         cases += [["fetch", "data", *words.split()] for words in ["-1", "1 orders 4294967296", "1 orders 0 0"]]
-        cases += [["recorder"], ["changelog", "--help"], ["replay", "data"], ["replay", "data", "-1"]]
+        cases += [["recorder"], ["changelog", "--help"], ["follow"], ["replay", "data"], ["replay", "data", "-1"]]
         for language, words in itertools.product(LANGUAGES, cases):
             result = self.run_sample(language, *words, status=2)
             self.assertRegex(result.stderr, f"(?i)^usage: {words[0]} DIR")

@@ -3,7 +3,6 @@ package examples
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,7 +15,6 @@ import (
 
 // What an example runs on, if not on an empty directory.
 var prepared = map[string]func(t *testing.T, append, dir string) []string{
-	"archive": func(t *testing.T, _, _ string) []string { return []string{t.TempDir()} },
 	"fetch": func(t *testing.T, append, dir string) []string {
 		run(t, ".", append, dir)
 		run(t, ".", append, dir)
@@ -108,38 +106,6 @@ func TestFetchFollowsWhatAnotherProgramAppends(t *testing.T) {
 		case n > 10:
 			t.Error("too much:", lines.Text())
 		}
-	}
-}
-
-func TestArchiveDeletesNothingThatItHasNotCopied(t *testing.T) {
-	program, dir := built(t, "archive"), t.TempDir()
-	// A directory with the temporary name makes the copy fail.
-	temporary := filepath.Join(dir, "copies", "segment.tmp")
-	if err := os.MkdirAll(temporary, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	failing := exec.Command(program, "data", "copies")
-	failing.Dir = dir
-	if output, err := failing.CombinedOutput(); err == nil || !strings.Contains(string(output), "segment.tmp") {
-		t.Fatalf("it printed %q (%v)", output, err)
-	}
-	first, err := os.ReadFile(filepath.Join(dir, "data/sample-audit-0/00000000000000000000.log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	// The next run finds a temporary file, as after a kill.
-	if err := errors.Join(os.Remove(temporary), os.WriteFile(temporary, make([]byte, 20000), 0o644)); err != nil {
-		t.Fatal(err)
-	}
-	if output := run(t, dir, program, "data", "copies"); !strings.HasSuffix(output, "deleted 4 segments, start offset 500\n") {
-		t.Error(output)
-	}
-	if copies, err := os.ReadDir(filepath.Join(dir, "copies")); len(copies) != 4 {
-		t.Error(copies, err)
-	}
-	if copied, err := os.ReadFile(filepath.Join(dir, "copies/00000000000000000000.log")); !slices.Equal(copied, first) {
-		t.Errorf("the copy of %d bytes differs from the segment of %d (%v)", len(copied), len(first), err)
 	}
 }
 

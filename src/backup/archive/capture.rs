@@ -176,7 +176,7 @@ impl Capture {
             let checked = match file {
                 DirFile::MetaProperties => meta_properties::parse(&content).map(drop),
                 DirFile::Bootstrap => check_snapshot(fs, &path.join(name)),
-                DirFile::AtomicWrites => Ok(()),
+                DirFile::AtomicWrites | DirFile::History => Ok(()),
                 DirFile::Store => StoreFile::parse(&content).map(drop),
                 DirFile::Limit => dir_limit::parse(&content).map(drop),
             };

@@ -274,7 +274,7 @@ impl Restore {
                     let offsets = offset(&starts)..offset(&ends);
                     let snapshots = set_snapshots_aside(&*fs, &dir)?;
                     let from = (Offset::ZERO, Shutdown::Unclean);
-                    build_indexes(&fs, &dir, &partition, &config, offsets, from)
+                    build_indexes(&fs, &dir, &partition, &config, offsets, from, false)
                         .map_err(|e| e.context(&partition))?;
                     for (aside, path) in snapshots {
                         fs.rename(&aside, &path)?;

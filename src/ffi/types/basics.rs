@@ -37,6 +37,14 @@ pub struct klog_cursor {
     pub id: u64,
 }
 
+/// Handle of a cursor over all partitions of a topic.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct klog_topic_cursor {
+    /// Opaque.
+    pub id: u64,
+}
+
 /// Handle of a cancellation token (klog_cancel_create).
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

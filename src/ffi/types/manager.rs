@@ -27,8 +27,10 @@ pub struct klog_manager_options {
     pub now_ms: i64,
     /// Used with KLOG_OPEN_HAS_BROKER_EPOCH.
     pub broker_epoch: i64,
+    /// NUL-terminated lines of KEY=VALUE, as for klog_config_load, or null. They override those of config.
+    pub properties: *const c_char,
     /// Reserved; must be 0.
-    pub reserved: [u64; 5],
+    pub reserved: [u64; 4],
 }
 
 /// Statistics of a manager.
@@ -75,8 +77,10 @@ pub struct klog_log_options {
     pub dir: *const c_char,
     /// Bytes of dir, or KLOG_NTS.
     pub dir_len: u64,
+    /// NUL-terminated lines of KEY=VALUE, or null. They act as a config with these keys, and override those of config.
+    pub properties: *const c_char,
     /// Reserved; must be 0.
-    pub reserved: [u64; 4],
+    pub reserved: [u64; 3],
 }
 
 /// A segment of a log: an entry of klog_segments.

@@ -183,3 +183,29 @@ pub struct klog_aborted_txn {
     /// The last stable offset when it ended: all transactions that began below had ended then.
     pub last_stable_offset: i64,
 }
+
+/// Options of klog_topic_cursor_open. Set struct_size; the other fields default to zero.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub struct klog_topic_cursor_options {
+    /// sizeof(klog_topic_cursor_options).
+    pub struct_size: u32,
+    /// KLOG_CURSOR_ bits.
+    pub flags: u32,
+    /// Where a partition starts unless the group has a commit: 0 for its log start offset, KLOG_OFFSET_LATEST for its end, or
+    /// a time in ms since 1970 for its first record with at least that timestamp. A partition that is newer than the cursor,
+    /// or than the group's commits in the topic, does not start at its end.
+    pub from_ms: i64,
+    /// Nonzero: each partition ends before its first record with at least this timestamp, and following ends at this time.
+    pub until_ms: i64,
+    /// The NUL-terminated name of the consumer group at whose commits the cursor starts, or null.
+    pub group: *const std::ffi::c_char,
+    /// The memory for the records of all partitions, beside one batch that is larger. Default: 64 MiB.
+    pub memory_bytes: u64,
+    /// KLOG_ISOLATION_ constant.
+    pub isolation: u32,
+    /// Reserved; must be 0.
+    pub reserved0: u32,
+    /// Reserved; must be 0.
+    pub reserved: [u64; 4],
+}

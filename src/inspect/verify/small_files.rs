@@ -250,6 +250,7 @@ pub(super) fn name_in_dir(path: &Path, entry: &DirEntry, report: &mut Report) {
                 journal::LOCK_FILE,
                 journal::USED_FILE,
                 dir_limit::FILE,
+                crate::format::history::FILE,
                 crate::format::siblings::FILE,
                 checkpoint::REPLICA_FILE,
                 store_file::FILE,

@@ -78,7 +78,7 @@ fn watch(pool: &Weak<Pool>, is_stopped: &AtomicBool, bell: &Bell) {
             let stopwatch = Stopwatch::start();
             pool.close_unlinked();
             // Very many open files must not keep a core busy.
-            let pause = Duration::from_nanos(stopwatch.elapsed_ns()) * 50;
+            let pause = Duration::from_nanos(stopwatch.elapsed_ns()) * 250;
             next = Deadline::within(pause.clamp(INTERVAL, INTERVAL * 10));
         }
         bell.sleep(heard, next);

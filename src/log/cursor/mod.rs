@@ -10,12 +10,14 @@
 //! - A high watermark inside a batch. The cursor reads that batch, but returns only the records below this *inner bound*.
 //! - A *consumer's* log. It is a read-only log whose cursors refresh it when they reach its end.
 
+mod buffers;
 mod fast;
 mod kept;
 mod slice;
 mod tombstones;
 mod truncation;
 
+pub(crate) use buffers::CursorBuffers;
 pub use slice::RecordSlice;
 use slice::{BatchInfo, DecodedRecord};
 use tombstones::TombstoneWatch;

@@ -49,6 +49,13 @@ impl<'c> RecordSlice<'c> {
         self.decoded.get(index).map(|decoded| self.record(decoded))
     }
 
+    /// Returns the records at these indexes.
+    #[inline]
+    pub(crate) fn part(self, indexes: std::ops::Range<usize>) -> Self {
+        let decoded = self.decoded.get(indexes).unwrap_or_default();
+        Self { decoded, ..self }
+    }
+
     /// Iterates over the records in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = Record<'c>> + use<'c> {
         let slice = *self;

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Cursor;
 use crate::error::{ErrorKind, Result};
+use crate::types::Offset;
 
 /// The most failed reads in one call. This limits the retries on a read-only log that is reloaded during every failed read.
 const FAILED_READS_MAX: usize = 3;
@@ -145,6 +146,15 @@ impl Cursor {
     pub(crate) fn share_truncations(&mut self) -> SharedTruncations {
         let shared = SharedTruncations(Arc::new(self.truncations.into()));
         self.shared_truncations.insert(shared).clone()
+    }
+
+    /// Returns the first offset below `offset` that was removed by a truncation which the cursor has not noticed yet.
+    pub(crate) fn first_removed_below(&self, offset: Offset) -> Option<Offset> {
+        let published = &self.log.published;
+        if published.truncations() == self.truncations {
+            return None;
+        }
+        published.first_removed_below(offset, self.truncations)
     }
 
     /// Returns the log's truncation counter for which the cursor's position is valid.

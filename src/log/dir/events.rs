@@ -47,7 +47,7 @@ macro_rules! event_kinds {
 event_kinds! {
     /// `count` events were dropped at this point, because a queue of events was full. It is delivered regardless of the mask.
     Lost = 0, "lost";
-    /// Unflushed bytes were checked at startup; some may have been truncated.
+    /// Unflushed bytes were checked at startup; some may have been truncated. Without a partition, `count` segments were intact.
     Recovered = 1, "recovered";
     /// A derived file, such as an index, was missing or invalid and was rebuilt, or a checkpoint or metadata file was replaced. This kind
     /// also reports that a committed offset was lowered to `offset`, because its log was shortened or its records were replaced.

@@ -100,7 +100,7 @@ pub(in crate::manager) fn open_dirs(
                 return Err(Error::new(
                     ErrorKind::DirLocked,
                     format!(
-                        "cannot lock {} in {}: another process or manager is using this directory; close it first{}",
+                        "cannot lock {} in {}: another process or manager is using this directory; close it first, or open it read-only{}",
                         LOCK_FILE,
                         dir.path.display(),
                         crate::io::Holder::clause(&dir.path.join(LOCK_FILE))

@@ -189,10 +189,7 @@ impl Lifecycle {
         first_failure = first_failure.and(self.topics.reread_changed(&logs));
         // Search for new logs only after all known ones are refreshed, because a deleted log may have been created again in any directory.
         for dir in self.dirs.online() {
-            // The watch of any log also covers its parent, the log directory.
-            let mut here = logs.iter().filter(|log| dir.holds(log));
-            let versions = here.find_map(|log| log.known_versions());
-            let state = versions.map(|now| (now.parent, now.expires, self.registry.changes()));
+            let state = self.search_state(dir, &logs);
             if state.is_some() && refresher.searched.lock().get(dir.path()) == state.as_ref() {
                 continue;
             }
@@ -235,6 +232,26 @@ impl Lifecycle {
             log.mark_properties_changed();
         }
         first_failure.and(self.topics.reread_changed(&logs))
+    }
+
+    /// What a search for new logs in `dir` depends on, or `None` if that is not known. The watch of any log also covers its parent.
+    fn search_state(&self, dir: &LogDir, logs: &[Arc<Log>]) -> Option<SearchState> {
+        let mut here = logs.iter().filter(|log| dir.holds(log));
+        let now = here.find_map(|log| log.known_versions())?;
+        Some((now.parent, now.expires, self.registry.changes()))
+    }
+
+    /// Whether a refresh is known to find no new log. This costs far less than the refresh.
+    pub(crate) fn has_all_logs(&self) -> bool {
+        let Some(refresher) = &self.refresher else {
+            return true;
+        };
+        changes::check();
+        let logs = self.registry.logs();
+        self.dirs.online().all(|dir| {
+            let state = self.search_state(dir, &logs);
+            state.is_some() && refresher.searched.lock().get(dir.path()) == state.as_ref()
+        })
     }
 
     /// Expires the producers of a read-only manager, which has no background thread. Expiry depends on the wall clock, so it

@@ -2,8 +2,10 @@
 
 pub(crate) mod archives;
 mod beside_writer;
+mod history;
 mod inventory;
 mod moves;
+mod recorder;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -79,6 +79,7 @@ fn single_send_argument(function: &str, name: &str) -> Option<&'static str> {
 /// An argument that is in order: by function and name, by name, by type.
 #[allow(
     clippy::match_same_arms,
+    clippy::too_many_lines,
     reason = "a table, in the order of the functions"
 )]
 pub(super) fn argument(function: &Function, parameter: &Parameter) -> String {
@@ -108,6 +109,11 @@ pub(super) fn argument(function: &Function, parameter: &Parameter) -> String {
         "append_many_packed.items" => "&packed_item",
         "appender_wait.ticket" => "ticket",
         "cursor_next.cap" | "decode.cap" => "4",
+        "topic_cursor_next.cap" | "topic_cursor_next_packed.cap" => "4",
+        "topic_cursor_next_packed.size" => "sizeof buf",
+        "backup_start_keeping.dir" => "path",
+        "backup_start_keeping.target" => "second_path",
+        "backup_start_keeping.out" => "&started_job",
         "aborted_txns.upto" => "2",
         "epoch_assign.start_offset" | "epoch_assign.epoch" => "2",
         "high_watermark_set.hw" | "append_marker.producer_id" => "1",

@@ -22,6 +22,7 @@ pub(super) const HANDLES: &[&str] = &[
     "klog_log",
     "klog_appender",
     "klog_cursor",
+    "klog_topic_cursor",
     "klog_view",
     "klog_table",
     "klog_table_cursor",

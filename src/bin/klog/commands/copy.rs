@@ -3,13 +3,14 @@
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use klog::unstable::backup::Backup;
 use klog::{BackupOptions, Result};
 
 use crate::memory;
 use crate::options::args::ConfigArgs;
-use crate::options::config_args;
+use crate::options::{config_args, values};
 use crate::output::{Exit, output_error, progress, tell};
 use crate::select::{self, Name};
 use crate::verb::{Loads, Verb};
@@ -18,7 +19,8 @@ const MANUAL: &str = "\
 Examples:
   klog copy /var/lib/kafka/data /mnt/copy
   klog copy /var/lib/kafka/data /mnt/copy --prune
-  klog copy /var/lib/kafka/data /mnt/copy orders-0 orders-1";
+  klog copy /var/lib/kafka/data /mnt/copy orders-0 orders-1
+  klog copy /fast/data /large/history --keep 90d --group history";
 
 /// Copy a verified prefix of each log from SRC to DST. A broker may be running on SRC, but not on DST.
 ///
@@ -50,6 +52,28 @@ pub(crate) struct CopyArgs {
     /// Exit with 0 even if a running broker had a transaction in progress, of which the copy may have only a part.
     #[arg(long)]
     allow_transactions: bool,
+    /// Make DST a history, which keeps records for this long (such as 90d, or `forever`), whatever SRC deletes. DST stores the
+    /// choice. Compacted logs still follow SRC.
+    #[arg(long, value_name = "DURATION", value_parser = parse_keep, conflicts_with = "force")]
+    keep: Option<Duration>,
+    /// Commit what DST has for this consumer group in SRC. A topic that lists it in klog.retention.groups keeps the rest.
+    #[arg(long, value_name = "GROUP")]
+    group: Option<String>,
+}
+
+fn parse_keep(text: &str) -> std::result::Result<Duration, String> {
+    match text {
+        "forever" => Ok(Duration::MAX),
+        // Taking months for minutes would delete the history.
+        _ if text
+            .trim()
+            .strip_suffix('m')
+            .is_some_and(|count| count.trim().parse::<f64>().is_ok()) =>
+        {
+            Err("the unit m is ambiguous; write min or months".to_owned())
+        }
+        _ => values::duration(text).map_err(|problem| format!("{problem}, or forever")),
+    }
 }
 
 impl Verb for CopyArgs {
@@ -75,10 +99,14 @@ fn copy(args: &CopyArgs) -> Exit {
     let mut options = BackupOptions::default();
     (options.overwrite, options.prune) = (args.force, args.prune);
     options.allow_transactions = args.allow_transactions;
+    options.keep = args.keep;
     crate::store::lock(&targets)?;
-    let done = progress::show("copying", || {
+    let mut done = progress::show("copying", || {
         selection.copy(&memory::files(), &targets, &config, options)
     })?;
+    if let Some(group) = &args.group {
+        selection.commit_copied(&memory::files(), &config, group, &mut done);
+    }
     let printed = print(&done);
     let code = tell(&done.findings);
     if code == ExitCode::SUCCESS {

@@ -61,12 +61,7 @@ pub(crate) fn tell(findings: &[Finding]) -> ExitCode {
 
 /// Whether it only says that an intact segment of a store was scanned, as it is whenever the store is open.
 fn is_routine(finding: &Finding) -> bool {
-    let rest = finding.text.split_once("(not known to be flushed)");
-    let is_intact =
-        |rest: &str| rest.is_empty() || rest.ends_with("unused bytes after the last batch");
-    finding.kind == FindingKind::Recovered
-        && rest.is_some_and(|(_, rest)| is_intact(rest))
-        && klog::unstable::admin::is_store(&finding.dir)
+    finding.is_clean_scan() && klog::unstable::admin::is_store(&finding.dir)
 }
 
 /// As [`tell`], for a command that opened the directory for writing.
@@ -87,10 +82,20 @@ fn is_spared(finding: &Finding) -> bool {
 }
 
 fn print_findings(findings: &[Finding], words: fn(&Finding) -> (&'static str, String)) -> ExitCode {
-    for finding in findings
+    let mut shown: Vec<_> = findings
         .iter()
-        .filter(|finding| finding.kind != FindingKind::Config)
-    {
+        .filter(|found| found.kind != FindingKind::Config)
+        .collect();
+    let scans: Vec<_> = findings
+        .iter()
+        .filter(|found| found.is_clean_scan())
+        .collect();
+    if scans.len() > 1 {
+        shown.retain(|found| !found.is_clean_scan());
+        let (label, count) = (words(scans[0]).0, scans.len());
+        eprintln!("klog: {label}: {count} segments were not known to be flushed, and are intact");
+    }
+    for finding in shown {
         let place = match &finding.partition {
             Some(partition) => partition.to_string(),
             None => finding.dir.display().to_string(),

@@ -85,6 +85,10 @@ impl Warnings {
                     .filter(|dir| !self.offline.contains(dir))?;
                 return Some(format!("the log directory {} went offline", dir.display()));
             }
+            // This sums up findings of the load report.
+            EventKind::Recovered if event.partition.is_none() && event.count.is_some() => {
+                return None;
+            }
             _ if self.is_printed(event) => return None,
             EventKind::Config if !self.applies_to(event) => return None,
             _ => event.text.clone(),

@@ -83,6 +83,13 @@
     FIELD(klog_append_result, records);
     FIELD(klog_append_result, record_error_count);
     FIELD(klog_append_result, hw_change);
+    SIZE(klog_topic_cursor_options);
+    FIELD(klog_topic_cursor_options, flags);
+    FIELD(klog_topic_cursor_options, from_ms);
+    FIELD(klog_topic_cursor_options, until_ms);
+    FIELD(klog_topic_cursor_options, group);
+    FIELD(klog_topic_cursor_options, memory_bytes);
+    FIELD(klog_topic_cursor_options, isolation);
     SIZE(klog_read_options);
     FIELD(klog_read_options, flags);
     FIELD(klog_read_options, isolation);
@@ -262,6 +269,8 @@
     CONSTANT(KLOG_CHECKPOINT_LOG_START);
     CONSTANT(KLOG_BACKUP_OVERWRITE);
     CONSTANT(KLOG_BACKUP_PRUNE);
+    CONSTANT(KLOG_CURSOR_FOLLOW);
+    CONSTANT(KLOG_CURSOR_MERGE);
     CONSTANT(KLOG_METRICS_OPENMETRICS);
     CONSTANT(KLOG_ERRF_RETRIABLE);
     CONSTANT(KLOG_ERRF_FATAL);

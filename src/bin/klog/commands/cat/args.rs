@@ -66,6 +66,9 @@ pub(crate) struct CatArgs {
     /// Wait for new records at the end of the log, until interrupted or until --to is reached.
     #[arg(long, short = 'f')]
     pub(super) follow: bool,
+    /// Merge the partitions by timestamp, instead of printing one after the other. A late record is printed late.
+    #[arg(long)]
+    pub(super) merge: bool,
     /// How records are written.
     #[command(flatten)]
     pub(super) format: FormatArgs,

@@ -11,7 +11,7 @@ use klog::unstable::log::escape;
 use klog::unstable::{check_not_paused, is_dead_letter_queue};
 use klog::{
     Cursor, CursorOptions, Error, Log, Manager, Offset, OffsetReset, Resolved, Result, TopicKind,
-    TopicPartition, WriteDurability,
+    TopicPartition,
 };
 
 use super::args::CatArgs;
@@ -118,46 +118,20 @@ pub(super) fn next_offset(manager: &Manager, log: &Log, group: &str) -> Result<O
     Ok(valid.unwrap_or(start))
 }
 
-pub(crate) struct Position {
-    manager: Arc<Manager>,
-    log: Arc<Log>,
-    group: String,
-    /// The last commit of this command.
-    committed: Option<(Offset, WriteDurability)>,
-}
-
-impl Position {
-    /// Claims the group in a log, and opens a cursor at its offset.
-    pub(crate) fn resume(
-        manager: &Arc<Manager>,
-        log: &Arc<Log>,
-        group: &str,
-        options: CursorOptions,
-    ) -> Result<(Self, Cursor)> {
-        let cursor = manager.resume(log, group, OffsetReset::Earliest, options)?;
-        if cursor.skipped() > 0 {
-            let (partition, start) = (log.partition(), cursor.position().0);
-            let first = start.saturating_sub_unsigned(cursor.skipped());
-            eprintln!(
-                "klog: warning: {partition}: offsets {first}..{start} were deleted before group {group} read them"
-            );
-        }
-        let position = Self {
-            manager: Arc::clone(manager),
-            log: Arc::clone(log),
-            group: group.to_owned(),
-            committed: None,
-        };
-        Ok((position, cursor))
+/// Claims the group in a log, and opens a cursor at its offset.
+pub(super) fn resume(
+    manager: &Manager,
+    log: &Arc<Log>,
+    group: &str,
+    options: CursorOptions,
+) -> Result<Cursor> {
+    let cursor = manager.resume(log, group, OffsetReset::Earliest, options)?;
+    if cursor.skipped() > 0 {
+        let (partition, start) = (log.partition(), cursor.position().0);
+        let first = start.saturating_sub_unsigned(cursor.skipped());
+        eprintln!(
+            "klog: warning: {partition}: offsets {first}..{start} were deleted before group {group} read them"
+        );
     }
-
-    /// Commits `next`, unless that is done. The caller has flushed the records before it.
-    pub(crate) fn commit(&mut self, next: Offset, durability: WriteDurability) -> Result<()> {
-        if self.committed != Some((next, durability)) {
-            self.manager
-                .commit_offset(&self.log, &self.group, next, durability)?;
-            self.committed = Some((next, durability));
-        }
-        Ok(())
-    }
+    Ok(cursor)
 }

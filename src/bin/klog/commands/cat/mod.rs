@@ -5,6 +5,7 @@ mod group;
 mod pipe;
 mod range;
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -15,20 +16,20 @@ use klog::unstable::{
     check_can_commit, expired_times, is_dead_letter_queue, without_records_below,
 };
 use klog::{
-    Cursor, Error, ErrorKind, FirstBatch, Isolation, Log, Manager, Offset, ReadOptions, Result,
-    WriteDurability,
+    Error, ErrorKind, FirstBatch, Isolation, Log, Manager, Offset, Patience, ReadOptions, Result,
+    TopicCursor, TopicCursorOptions, WriteDurability,
 };
 
 use crate::options::args::Place;
 use crate::options::config_args;
 use crate::output::{Exit, Failure, output_error, until_pipe_closes};
-use crate::read::follow::Followed;
+use crate::read::follow::{Followed, PAUSE_MAX};
 use crate::read::scan::RECORDS_AT_ONCE;
 use crate::records::{Format, unescaped_key};
 use crate::verb::{Loads, Verb};
 use crate::{memory, select, store};
 use args::CatArgs;
-use group::{PauseCheck, Position};
+use group::PauseCheck;
 use range::{Range, is_following};
 
 impl Verb for CatArgs {
@@ -88,14 +89,13 @@ fn cat(args: &CatArgs) -> Exit {
     }
     let topic = Some(&*args.log.name.text).filter(|_| args.log.name.is_topic(&selection));
     let is_named = args.print_partition || (matches!(format, Format::Json) && topic.is_some());
-    let prefix = |log: &Log| format.prefix(log.partition(), is_named);
     let mut followed = Followed::open(selection, topic, &config, args.needs_offsets())?;
     let mut pause = None;
     if let Some(group) = args.group.as_deref().filter(|_| !args.no_commit)
         && let Some(dir) = store::dir_of(&args.log.dir.dirs())
     {
         for log in followed.logs() {
-            check_can_commit(followed.latest_manager(), log, group)?;
+            check_can_commit(followed.manager(), log, group)?;
         }
         if let Some(log) = followed.logs().next() {
             pause = PauseCheck::open(dir, &config, log, group)?;
@@ -103,15 +103,6 @@ fn cat(args: &CatArgs) -> Exit {
             group::add_to_queue(dir, log, group);
         }
     }
-    let reader = |log: &Arc<Log>| {
-        let manager = followed.latest_manager();
-        let mut range = Range::new(args, log)?;
-        if args.lists_dead_letters() {
-            range.skip_requeued(manager, log)?;
-        }
-        Reader::new(args, log, range, &format, &filter, prefix(log))?.resumed(args, manager)
-    };
-    let mut readers = followed.logs().map(reader).collect::<Result<Vec<_>>>()?;
     let mut printer = Printer {
         out: std::io::BufWriter::with_capacity(1 << 16, std::io::stdout().lock()),
         left: args.count.unwrap_or(u64::MAX),
@@ -119,68 +110,91 @@ fn cat(args: &CatArgs) -> Exit {
         pause,
         exit: ExitCode::SUCCESS,
     };
-    match &format {
-        Format::Raw => printer.print_raw(args, &mut readers[0], &mut followed)?,
-        format => printer.print_records(args, readers, format, &mut followed, prefix)?,
+    let mut ranges = Vec::new();
+    for log in followed.logs() {
+        let mut range = Range::new(args, log)?;
+        if args.lists_dead_letters() {
+            range.skip_requeued(followed.manager(), log)?;
+        }
+        let (options, wants) = (args.cursor_options(), |record: &Record<'_>| {
+            printer.filter.wants(record)
+        });
+        match (&format, args.last) {
+            (Format::Raw, _) => range.end_at_last_in_time(log, options),
+            (_, Some(count)) => range.keep_last(log, options, count, wants),
+            (_, None) => Ok(()),
+        }
+        .map_err(|e| with_advice(e, log))?;
+        ranges.push((Arc::clone(log), range));
+    }
+    if matches!(format, Format::Raw) {
+        printer.print_raw(args, &ranges[0].0, &ranges[0].1, &mut followed)?;
+    } else {
+        let mut reader = Reader::new(args, &format, is_named, followed.manager())?;
+        for (log, range) in ranges {
+            reader.add(&log, range)?;
+        }
+        printer.print_records(&mut reader, &mut followed)?;
     }
     printer.flush()?;
     Ok(printer.exit)
 }
 
-/// The range of one partition that is printed.
-struct Reader {
-    cursor: Cursor,
-    range: Range,
-    prefix: String,
-    group: Option<Position>,
+/// A cursor over the partitions that are printed.
+struct Reader<'a> {
+    args: &'a CatArgs,
+    format: &'a Format,
+    /// Whether each line names its partition.
+    is_named: bool,
+    manager: Arc<Manager>,
+    cursor: TopicCursor,
+    partitions: BTreeMap<i32, Partition>,
 }
 
-impl Reader {
+struct Partition {
+    log: Arc<Log>,
+    range: Range,
+    prefix: String,
+}
+
+impl<'a> Reader<'a> {
     fn new(
-        args: &CatArgs,
-        log: &Arc<Log>,
-        mut range: Range,
-        format: &Format,
-        filter: &Filter,
-        prefix: String,
+        args: &'a CatArgs,
+        format: &'a Format,
+        is_named: bool,
+        manager: &Arc<Manager>,
     ) -> Result<Self> {
-        let options = args.cursor_options();
-        match (format, args.last) {
-            (Format::Raw, _) => range.end_at_last_in_time(log, options),
-            (_, Some(count)) => range.keep_last(log, options, count, |record| filter.wants(record)),
-            (_, None) => Ok(()),
-        }
-        .map_err(|e| with_advice(e, log))?;
+        let mut options = TopicCursorOptions::default();
+        (options.follows, options.merges) = (args.follow, args.merge);
+        options.group.clone_from(&args.group);
         Ok(Self {
-            cursor: log.cursor(range.from, options),
-            range,
-            prefix,
-            group: None,
+            args,
+            format,
+            is_named,
+            manager: Arc::clone(manager),
+            cursor: TopicCursor::without_partitions(manager, options)?,
+            partitions: BTreeMap::new(),
         })
     }
 
-    /// Moves to the committed offset of `--group`.
-    fn resumed(mut self, args: &CatArgs, manager: &Arc<Manager>) -> Result<Self> {
-        if let Some(group) = args.group.as_ref().filter(|_| args.no_commit) {
-            self.range.from = group::next_offset(manager, self.cursor.log(), group)?;
-            self.cursor.seek(self.range.from);
-        } else if let Some(group) = &args.group {
-            let (position, cursor) =
-                Position::resume(manager, self.cursor.log(), group, args.cursor_options())?;
-            self.range.from = cursor.position();
-            (self.group, self.cursor) = (Some(position), cursor);
-        }
-        Ok(self)
-    }
-
-    fn of_new_partition(args: &CatArgs, log: &Arc<Log>, prefix: String) -> Result<Self> {
-        let range = Range::of_new_partition(args, log)?;
-        Ok(Self {
-            cursor: log.cursor(range.from, args.cursor_options()),
+    /// Adds a partition. `--group` replaces the start of its `range`.
+    fn add(&mut self, log: &Arc<Log>, range: Range) -> Result<()> {
+        let (manager, options) = (&self.manager, self.args.cursor_options());
+        let cursor = match &self.args.group {
+            Some(group) if self.args.no_commit => {
+                log.cursor(group::next_offset(manager, log, group)?, options)
+            }
+            Some(group) => group::resume(manager, log, group, options)?,
+            None => log.cursor(range.from, options),
+        };
+        self.cursor.add(cursor, range.upto);
+        let partition = Partition {
+            log: Arc::clone(log),
             range,
-            prefix,
-            group: None,
-        })
+            prefix: self.format.prefix(log.partition(), self.is_named),
+        };
+        self.partitions.insert(log.partition().partition, partition);
+        Ok(())
     }
 }
 
@@ -257,160 +271,142 @@ struct Printer<W: Write> {
     exit: ExitCode,
 }
 
-/// How far a partition is printed.
-enum Printed {
-    /// `--to` or `--count` is reached.
-    All,
-    UpToEnd,
-    /// The error names the open transaction.
-    UpToTransaction(Error),
-}
-
 impl<W: Write> Printer<W> {
     fn flush(&mut self) -> Result<()> {
         self.out.flush().map_err(|e| output_error(&e))
     }
 
-    /// Commits for `--group`, once the records before `next` are written, and taken from a pipe. The last commit of a partition is synced.
-    fn commit(&mut self, group: &mut Option<Position>, next: Offset, is_last: bool) -> Result<()> {
-        let Some(group) = group else { return Ok(()) };
+    /// Commits for `--group`, once the records are written, and taken from a pipe.
+    fn commit(&mut self, reader: &mut Reader<'_>, durability: WriteDurability) -> Result<()> {
+        if reader.args.group.is_none() || reader.args.no_commit {
+            return Ok(());
+        }
         self.flush()?;
         pipe::wait_until_taken().map_err(|e| output_error(&e))?;
-        group.commit(
-            next,
-            if is_last {
-                WriteDurability::Synced
-            } else {
-                WriteDurability::PageCache
-            },
-        )
+        reader.cursor.commit(durability)
     }
 
-    /// Prints one partition after the other, and repeats that while following.
     fn print_records(
         &mut self,
-        args: &CatArgs,
-        mut readers: Vec<Reader>,
-        format: &Format,
+        reader: &mut Reader<'_>,
         followed: &mut Followed<'_>,
-        prefix: impl Fn(&Log) -> String,
     ) -> Result<()> {
-        let mut is_waiting = args.follow;
-        loop {
-            for mut reader in std::mem::take(&mut readers) {
-                match self.print_available(args, &mut reader, format)? {
-                    Printed::UpToEnd | Printed::UpToTransaction(_) if is_waiting => {
-                        memory::lift();
-                        readers.push(reader);
-                    }
-                    Printed::All | Printed::UpToEnd => {}
-                    // The other partitions are still printed.
-                    Printed::UpToTransaction(error) => {
-                        self.flush()?;
+        let (args, mut is_waiting, mut is_at_end) = (reader.args, reader.args.follow, false);
+        while self.left > 0 {
+            if is_waiting {
+                // Decided before the search, so that the last one finds every partition that was created in time.
+                is_waiting = is_following(args);
+                for log in followed.open_new(!is_waiting)? {
+                    reader.add(&log, Range::of_new_partition(args, &log)?)?;
+                }
+                if !is_waiting {
+                    reader.cursor.stop_following();
+                }
+            }
+            match self.print_next(reader, is_at_end) {
+                Ok(true) => is_at_end = false,
+                Ok(false) => break,
+                Err(e) if e.kind() == ErrorKind::TimedOut => {
+                    is_at_end = true;
+                    memory::lift();
+                    followed.print_warnings();
+                    self.flush()?;
+                }
+                // The other partitions have been printed.
+                Err(e) if e.kind() == ErrorKind::WouldBlock => {
+                    self.flush()?;
+                    for error in reader.cursor.open_transactions() {
                         eprintln!(
                             "klog: {} (--follow, --committed or --uncommitted)",
                             error.message()
                         );
-                        self.exit = ExitCode::FAILURE;
                     }
+                    self.exit = ExitCode::FAILURE;
+                    break;
                 }
+                Err(e) => self.pass_over(reader, e)?,
             }
-            if readers.is_empty() || self.left == 0 {
-                return Ok(());
-            }
-            self.flush()?;
-            followed.pause();
-            // Decided before the refresh, so that the last round has every record that arrived in time.
-            is_waiting = is_following(args);
-            followed.refresh()?;
-            self.pause.iter_mut().try_for_each(PauseCheck::check)?;
-            for log in followed.open_new(!is_waiting)? {
-                let reader = Reader::of_new_partition(args, &log, prefix(&log))?;
-                readers.push(reader.resumed(args, followed.latest_manager())?);
-            }
+            self.commit(reader, WriteDurability::PageCache)?;
         }
+        self.commit(reader, WriteDurability::Synced)
     }
 
-    /// Prints what can be read now.
-    fn print_available(
-        &mut self,
-        args: &CatArgs,
-        reader: &mut Reader,
-        format: &Format,
-    ) -> Result<Printed> {
-        let log = Arc::clone(reader.cursor.log());
-        loop {
-            let place = reader.cursor.position();
-            // The cursor reports a start beyond the end of the log.
-            if self.left == 0
-                || (place >= reader.range.upto && reader.range.from <= log.end_offset())
-            {
-                return self
-                    .commit(&mut reader.group, place, true)
-                    .map(|()| Printed::All);
-            }
-            self.commit(&mut reader.group, place, false)?;
-            self.pause
-                .iter_mut()
-                .try_for_each(PauseCheck::check_if_due)?;
-            let records = match reader.cursor.next_records(RECORDS_AT_ONCE) {
-                Ok(records) if records.is_empty() => {
-                    let end = reader.cursor.position();
-                    return self
-                        .commit(&mut reader.group, end, !args.follow)
-                        .map(|()| Printed::UpToEnd);
-                }
-                Ok(records) => records,
-                Err(e) if e.kind() == ErrorKind::WouldBlock => {
-                    let end = reader.cursor.position();
-                    if end >= reader.range.upto {
-                        continue;
-                    }
-                    self.commit(&mut reader.group, end, !args.follow)?;
-                    return Ok(Printed::UpToTransaction(e));
-                }
-                Err(e) if reader.group.is_some() && is_missed_tombstone(&e, &log, place) => {
-                    // A commit after the removal keeps the next run from failing too.
-                    return self.commit(&mut reader.group, place, true).and(Err(e));
-                }
-                Err(e) => {
-                    reader.cursor.seek(passed_over(&e, args, &log, place)?);
-                    continue;
-                }
-            };
+    /// Prints the records of one call of the cursor, which `may_wait` for a moment. Returns false at its end.
+    fn print_next(&mut self, reader: &mut Reader<'_>, may_wait: bool) -> Result<bool> {
+        let patience = if may_wait {
+            Patience::of(PAUSE_MAX)
+        } else {
+            Patience::NONE
+        };
+        let records = reader.cursor.next_records(RECORDS_AT_ONCE, &patience);
+        let check = if may_wait {
+            PauseCheck::check
+        } else {
+            PauseCheck::check_if_due
+        };
+        self.pause.iter_mut().try_for_each(check)?;
+        let (records, mut used) = (records?, 0);
+        for (number, run) in records.runs() {
+            let Partition { log, range, prefix } = &reader.partitions[&number];
             // A group gets what a subscription would. Without one, `cat` shows what is stored.
-            let expired = args.group.as_ref().map_or(0..0, |_| expired_times(&log));
-            for (i, record) in records.iter().enumerate() {
-                if record.offset >= reader.range.upto || self.left == 0 {
-                    return self
-                        .commit(&mut reader.group, record.offset, true)
-                        .map(|()| Printed::All);
+            let expired = reader
+                .args
+                .group
+                .as_ref()
+                .map_or(0..0, |_| expired_times(log));
+            for (i, record) in run.iter().enumerate() {
+                if self.left == 0 {
+                    break;
                 }
-                let is_wanted = reader.range.has_time(record.timestamp)
+                used += 1;
+                let is_wanted = range.has_time(record.timestamp)
                     && !expired.contains(&record.timestamp.0)
-                    && !reader.range.requeued.is_amid_dead(record.offset)
+                    && !range.requeued.is_amid_dead(record.offset)
                     && self.filter.wants(&record);
-                let Some(batch) = records.batch_of(i).filter(|_| is_wanted) else {
+                let Some(batch) = run.batch_of(i).filter(|_| is_wanted) else {
                     continue;
                 };
                 self.left -= 1;
                 self.out
-                    .write_all(reader.prefix.as_bytes())
-                    .and_then(|()| format.write(&mut self.out, log.partition(), &record, batch))
+                    .write_all(prefix.as_bytes())
+                    .and_then(|()| {
+                        reader
+                            .format
+                            .write(&mut self.out, log.partition(), &record, batch)
+                    })
                     .map_err(|e| output_error(&e))?;
             }
         }
+        reader.cursor.give_back(used);
+        Ok(used > 0)
+    }
+
+    /// Continues after the error of a partition if the options allow that, and otherwise returns it.
+    fn pass_over(&mut self, reader: &mut Reader<'_>, error: Error) -> Result<()> {
+        let Some(Partition { log, .. }) = error
+            .partition()
+            .and_then(|number| reader.partitions.get(&number))
+        else {
+            return Err(error);
+        };
+        let (log, place) = (Arc::clone(log), Offset(error.offset().unwrap_or(i64::MAX)));
+        if is_missed_tombstone(&error, &log, place) {
+            // A commit after the removal keeps the next run from failing too.
+            return self.commit(reader, WriteDurability::Synced).and(Err(error));
+        }
+        passed_over(&error, reader.args, &log, place).map(drop)
     }
 
     fn print_raw(
         &mut self,
         args: &CatArgs,
-        reader: &mut Reader,
+        log: &Arc<Log>,
+        range: &Range,
         followed: &mut Followed<'_>,
     ) -> Result<()> {
-        let log = &Arc::clone(reader.cursor.log());
+        let mut cursor = log.cursor(range.from, args.cursor_options());
         let mut buffer = vec![0; RAW_BYTES];
-        let mut next = reader.range.from;
+        let mut next = range.from;
         let mut is_waiting = args.follow;
         let options = ReadOptions {
             max_bytes: RAW_BYTES,
@@ -423,9 +419,9 @@ impl<W: Write> Printer<W> {
             ..ReadOptions::default()
         };
         let mut is_at_end = false;
-        while next < reader.range.upto {
+        while next < range.upto {
             // The cursor reads nothing. It only reports a truncation below this offset.
-            reader.cursor.seek(next);
+            cursor.seek(next);
             if std::mem::take(&mut is_at_end) {
                 self.flush()?;
                 followed.pause();
@@ -433,7 +429,7 @@ impl<W: Write> Printer<W> {
                 followed.refresh()?;
             }
             let read = log.read(next, &mut buffer, &options);
-            let read = match reader.cursor.next_records(0).and(read) {
+            let read = match cursor.next_records(0).and(read) {
                 Err(e) if e.kind() == ErrorKind::BufferTooSmall => {
                     let needed = usize::try_from(e.position().unwrap_or(0)).unwrap_or(usize::MAX);
                     if needed <= buffer.len() {
@@ -465,14 +461,14 @@ impl<W: Write> Printer<W> {
             let mut batches = Batches::new(buffer.get(..read.bytes).unwrap_or_default());
             while let Ok(Some(batch)) = batches.next_batch() {
                 next = batch.header().last_offset.next();
-                if batch.header().is_v2() && batch.header().base_offset >= reader.range.upto {
+                if batch.header().is_v2() && batch.header().base_offset >= range.upto {
                     return Ok(());
                 }
                 let bytes = without_records_below(&batch, log.start_offset())?;
                 self.out.write_all(&bytes).map_err(|e| output_error(&e))?;
             }
             if let Err(e) = batches.next_batch() {
-                if next < reader.range.upto {
+                if next < range.upto {
                     let located = log.check_batch_at(next).err().unwrap_or(e);
                     next = passed_over(&located, args, log, next)?;
                 }
@@ -488,7 +484,7 @@ impl<W: Write> Printer<W> {
     }
 }
 
-/// Whether a group's read at `place` has failed because compaction removed a tombstone ahead of it.
+/// Whether a group's read has failed because compaction removed the tombstone at `place`.
 fn is_missed_tombstone(error: &Error, log: &Log, place: Offset) -> bool {
     error.kind() == ErrorKind::OffsetOutOfRange
         && !error.is_log_truncation()

@@ -57,6 +57,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         waits = manager.waits;
         truncations = manager.truncations;
         this.log = log;
+        view.setPartition(log.topicPartition().partition());
         // The closer must not refer to this object, or it is never collected.
         AtomicReference<Wait> currentWait = waiting;
         Set<AtomicReference<Wait>> cursorWaits = waits.ofCursors;

@@ -46,8 +46,8 @@ public final class KlogJob implements AutoCloseable {
      * @return the job, which the caller must close
      */
     public static KlogJob backup(Path dir, Path target, BackupOptions options) {
-        return new KlogJob((calls, frame) -> calls.backupStartWith(frame.put(PathBytes.of(dir)), frame.length(),
-                frame.put(PathBytes.of(target)), frame.length(), BackupOptions.flags(options), frame.number(), frame.error()));
+        BackupOptions chosen = options == null ? new BackupOptions() : options;
+        return new KlogJob((calls, frame) -> chosen.start(calls, frame, PathBytes.of(dir), PathBytes.of(target)));
     }
 
     /**

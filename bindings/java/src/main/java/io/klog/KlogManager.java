@@ -383,6 +383,18 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
+     * Opens a cursor over all partitions of a topic.
+     *
+     * @param topic a topic with at least one partition
+     * @param options null for the defaults
+     * @return the new object, which the caller must close
+     */
+    public TopicCursor topicCursor(String topic, TopicCursorOptions options) {
+        return new TopicCursor(children, Call.number((calls, frame) -> calls.topicCursorOpen(
+                id, frame.put(topic), frame.length(), TopicCursorOptions.in(frame, options), frame.number(), 0, frame.error())));
+    }
+
+    /**
      * Returns an empty batch for atomic writes.
      *
      * @return the new object, which the caller must close

@@ -19,6 +19,7 @@ public final class RecordView {
     private int flags;
     private int keyLength;
     private int valueLength;
+    private int partition;
 
     RecordView() {
     }
@@ -48,6 +49,19 @@ public final class RecordView {
         keyLength = (int) lengths;
         valueLength = (int) (lengths >>> Integer.SIZE);
         return position + (int) start;
+    }
+
+    void setPartition(int number) {
+        partition = number;
+    }
+
+    /**
+     * The partition that holds the record.
+     *
+     * @return its number
+     */
+    public int partition() {
+        return partition;
     }
 
     /**

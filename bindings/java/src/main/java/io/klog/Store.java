@@ -256,7 +256,7 @@ public final class Store implements AutoCloseable {
     public void backup(Path target, BackupOptions options, Duration timeout) throws InterruptedException {
         byte[] path = PathBytes.of(target);
         StoreCall.interruptibly(timeout, (calls, frame, call) -> calls.storeBackup(handle.id, frame.put(path), frame.length(),
-                BackupOptions.flags(options), call, frame.error()));
+                BackupOptions.flagsForStore(options), call, frame.error()));
     }
 
     /**

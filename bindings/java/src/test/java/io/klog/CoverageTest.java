@@ -34,7 +34,9 @@ class CoverageTest {
             entry("storeSendUnique", STRUCTS), entry("txnSendUnique", STRUCTS),
             entry("txnSend", STRUCTS), entry("txnGet", STRUCTS), entry("storeFd", "one thread per store waits in storeEvents"),
             entry("decode", BATCHES), entry("decodePacked", BATCHES), entry("encode", BATCHES), entry("encodePacked", BATCHES),
-            entry("backupStart", "backupStartWith does the same without flags"));
+            entry("topicCursorNext", STRUCTS),
+            entry("backupStart", "backupStartKeeping does the same with more options"),
+            entry("backupStartWith", "backupStartKeeping does the same with more options"));
 
     private static List<String> found(String text, String pattern) {
         List<String> all = new ArrayList<>();

@@ -67,12 +67,6 @@ class ExamplesTest {
     }
 
     @Test
-    void theArchiveSampleInCPrintsTheSame() throws IOException {
-        assertEquals(Files.readString(examples().resolve("Archive.out")),
-                run(compiledC("archive"), dir.resolve("c"), dir.resolve("archived").toString()));
-    }
-
-    @Test
     void aSampleFetchesAndFollowsAsThatInCDoes() throws Exception {
         Path data = dir.resolve("data");
         sample("Append", data);
