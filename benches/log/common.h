@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "klog.h"
 
@@ -21,6 +22,20 @@ static inline void require(int holds, const char *what, const char *problem) {
 }
 
 #define OK(call) require((call) == KLOG_OK, #call, err.message)
+
+static inline double nanoseconds(clockid_t clock) {
+    struct timespec time;
+    clock_gettime(clock, &time);
+    return (double)time.tv_sec * 1e9 + (double)time.tv_nsec;
+}
+
+/* Sets `result` to the CPU time of `statement` in nanoseconds, divided by `count`. */
+#define MEASURE(result, count, statement) \
+    do { \
+        double start = nanoseconds(CLOCK_PROCESS_CPUTIME_ID); \
+        statement; \
+        (result) = (nanoseconds(CLOCK_PROCESS_CPUTIME_ID) - start) / (double)(count); \
+    } while (0)
 
 /* The manager has Kafka's defaults, and no background thread, so the costs of the process are those of its calls. */
 static inline klog_manager open_manager(const char *dir, const char *properties) {

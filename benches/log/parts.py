@@ -39,6 +39,16 @@ def on_java22(data: Path, program: str) -> Iterator[Round]:
     return rounds_of(*java, "-cp", f"{BUILT}/java22:{BUILT}/klog.jar", program, data)
 
 
+def topic_cursors(data: Path, partitions: int) -> Iterator[Round]:
+    yield from rounds_of(BUILT / "topics", data, "cursor", partitions)
+    yield from rounds_of(BUILT / "calls-go", data, "topic", partitions)
+    yield from rounds_of(*JAVA, "Topics", data, partitions)
+
+
+def history_updates(data: Path, gb: int) -> Iterator[Round]:
+    return rounds_of(BUILT / "topics", data, "history", gb)
+
+
 def all_parts(records: int) -> dict[str, Part]:
     """The logs of small records in Go and Java have this many `records`."""
     with_kafka = ["c", "jar", "java"]
@@ -97,6 +107,25 @@ def all_parts(records: int) -> dict[str, Part]:
             ["jar", "java22"],
             [partial(on_java22, program="FirstCall"), partial(on_java22, program="SyncedAppends")],
             {"Java first call, CPU ms / JNI": 1 / 1.2},
+        ),
+        "topics": Part(
+            ["c", "go", "jar", "java"],
+            [partial(topic_cursors, partitions=count) for count in (200, 2000)],
+            {
+                f"{language} {row}": target
+                for language in ("C", "Go", "Java")
+                for count in (200, 2000)
+                for row, target in (
+                    (f"topic of {count} partitions / in turn", 0.8),
+                    (f"merge of {count} partitions / in turn", 0.5),
+                    (f"following {count} idle partitions, % of a core / 1%", 1),
+                )
+            },
+        ),
+        "history": Part(
+            ["c"],
+            [partial(history_updates, gb=10)],
+            {"1 MB more in a history of 10 GB, ms / in a tenth of it": 0.5},
         ),
         "indexes": Part(
             with_kafka,

@@ -1,7 +1,7 @@
 // Runs the idiomatic calls of klog, interleaved with those of its peers and floors. Prints "ROW|KLOG|OTHER" for each round. A cost
 // is the CPU time of the process in nanoseconds per record, unless the row names another.
 //
-// Usage: calls-go DIR RECORDS
+// Usage: calls-go DIR RECORDS, or calls-go DIR topic PARTITIONS
 package main
 
 import (
@@ -154,8 +154,13 @@ func compareSyncedAppends(goroutines int) {
 }
 
 func main() {
+	if len(os.Args) == 4 && os.Args[2] == "topic" {
+		dir = os.Args[1]
+		compareTopicCursors(must(strconv.Atoi(os.Args[3])))
+		return
+	}
 	if len(os.Args) != 3 {
-		fmt.Fprintln(os.Stderr, "usage: calls-go DIR RECORDS")
+		fmt.Fprintln(os.Stderr, "usage: calls-go DIR RECORDS, or calls-go DIR topic PARTITIONS")
 		os.Exit(2)
 	}
 	dir = os.Args[1]
