@@ -114,7 +114,7 @@ fn records_beyond_the_maximum_age_of_a_store_are_no_loss() {
     site.expect(
         "push d -b --rename aging=aging-fast",
         1,
-        "would delete records",
+        "aging-fast deletes records after 1 min",
     );
     site.expect("push d -b --create", 0, "aging-0 records=2 ");
 }

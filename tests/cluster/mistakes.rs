@@ -202,7 +202,9 @@ fn a_lost_tail_that_the_cluster_has_deleted_is_not_mistaken_for_later_records() 
     site.run(&push);
     replace_from(3, "c3");
     site.expect(&format!("{push} --groups"), 0, "pushed stale-0 records=1 ");
-    site.run(&format!("pull e {cluster} --groups"));
+    let pull = format!("pull e {cluster} --groups");
+    site.expect(&pull, 1, "which the store still had");
+    site.run(&format!("{pull} --skip-gaps"));
     assert_eq!(history(&site, "e", "stale"), "b1 b2 c3");
 }
 

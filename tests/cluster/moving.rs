@@ -171,7 +171,7 @@ fn a_target_that_would_lose_records_is_named_with_a_remedy_that_works() {
         let push = format!("push d {name} {cluster}");
         site.expect(&push, 1, "--continue-after refused accepts that");
         site.assert_committed(&format!("{name}-0"), "");
-        let said = site.said(&push);
+        let said = String::from_utf8(site.output(&push).stderr).unwrap();
         assert!(
             said.contains(&format!("topic {name} {warning}")),
             "{name}: {said}"
@@ -179,7 +179,8 @@ fn a_target_that_would_lose_records_is_named_with_a_remedy_that_works() {
         for pair in said.trim().rsplit(' ').next().unwrap().split(',') {
             site.kafka(&format!("alter TOPIC {name} {}", pair.replace('=', " ")));
         }
-        wait_until(|| !site.said(&push).contains("To keep them all"));
+        wait_until(|| site.succeeds(&push));
+        assert!(!site.said(&push).contains("To keep them all"));
         site.assert_committed(&format!("{name}-0"), "v");
     }
 }

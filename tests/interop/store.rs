@@ -97,9 +97,13 @@ fn a_broker_ignores_a_key_index_and_lookups_see_what_it_has_written() {
     broker.stop();
     let [from, to] = [source.path(), &dir].map(|path| path.to_str().unwrap());
     let run = klog(["adopt", from, to, "events-0"]);
+    let refusal = "events is a history, but Kafka's topic events deletes records after 7";
+    assert!(run.code == 1 && run.stderr.contains(refusal), "{run:?}");
+    let mut broker = Broker::start(&dir);
+    broker.lines(&["alter", "TOPIC", "events", "retention.ms", "-1"]);
+    broker.stop();
+    let run = klog(["adopt", from, to, "events-0"]);
     assert_eq!(run.code, 0, "{run:?}");
-    let warning = "events is a history, but Kafka's topic events deletes records after 7";
-    assert!(run.stderr.contains(warning), "{run:?}");
     let index = dir.join("events-0/klog-keys");
     std::fs::create_dir(&index).unwrap();
     tree::copy(&source.path().join("events-0/klog-keys"), &index);
