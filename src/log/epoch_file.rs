@@ -9,7 +9,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::format::epoch_checkpoint;
 use crate::io::{
     FileSystem, OpenMode, read_file, remove_file_if_exists, replace_file, replace_file_unsynced,
@@ -38,6 +38,8 @@ pub(super) struct EpochFile {
     stored: Option<EpochCache>,
     /// Whether the file's content may be unsynced, so that power loss could destroy it.
     is_loose: bool,
+    /// Whether the first epoch starts earlier in the file than in `stored`, because records were deleted.
+    lags: bool,
 }
 
 /// The state in which loading has found the file.
@@ -61,6 +63,7 @@ impl EpochFile {
             cache: EpochCache::default(),
             stored: Some(EpochCache::default()),
             is_loose: false,
+            lags: false,
         };
         let Some(content) = read_file(&**fs, &opened.path)? else {
             opened.fs.open(&opened.path, OpenMode::Create)?;
@@ -103,6 +106,30 @@ impl EpochFile {
             let _ = stored.truncate_from_start(start);
         }
         true
+    }
+
+    /// As [`Self::raise_first`], after a deletion of records. [`Self::store_raised_first`] writes the change.
+    pub(super) fn raise_first_until_close(&mut self, start: Offset) -> bool {
+        let is_change = self
+            .cache
+            .entries()
+            .first()
+            .is_some_and(|first| first.start_offset < start);
+        let is_raised = self.raise_first(start);
+        self.lags |= is_raised && is_change;
+        is_raised
+    }
+
+    /// Writes what a deletion has put off, so that a broker finds the file as it would have left it. Both versions are valid, so
+    /// this needs no sync of the directory, and a lack of space is no failure.
+    pub(super) fn store_raised_first(&mut self) -> Result<()> {
+        if !self.lags {
+            return Ok(());
+        }
+        match self.store_without_dir_sync(self.cache.clone()) {
+            Err(e) if matches!(e.kind(), ErrorKind::NoSpace | ErrorKind::LogFull) => Ok(()),
+            stored => stored,
+        }
     }
 
     /// Marks a loaded file as loose, so that it is written again. This is for a log whose last owner may have been killed before the log's
@@ -189,6 +216,7 @@ impl EpochFile {
             &epoch_checkpoint::write(next.entries()),
         )?;
         self.stored = Some(next.clone());
+        self.lags = false;
         self.cache = next;
         Ok(())
     }

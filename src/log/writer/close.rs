@@ -68,6 +68,7 @@ impl WriterGuard<'_> {
         let base = self.active().base_offset();
         let state = &mut *self.state;
         state.epochs.store()?;
+        state.epochs.store_raised_first()?;
         state.producers.set_map_end(state.end);
         let segments = self.published.segments();
         let needs_no_snapshot =

@@ -74,7 +74,9 @@ impl WriterGuard<'_> {
     /// Removes the leader epochs below `start`. The caller must store the log start offset first, or a crash would leave records
     /// without an epoch. Returns whether the file was replaced, which power loss may undo until the directory is synced.
     pub(crate) fn trim_epochs(&mut self, start: Offset) -> Result<bool> {
-        if !self.local.config().rules.follows_kafka && self.state.epochs.raise_first(start) {
+        if !self.local.config().rules.follows_kafka
+            && self.state.epochs.raise_first_until_close(start)
+        {
             return Ok(false);
         }
         let mut epochs = self.epochs().clone();
