@@ -69,9 +69,6 @@ const LIMIT_BLOCKS_MIN: u64 = 256;
 /// The size of the journal, unless that is more than a sixteenth of the volume or the limit.
 const JOURNAL_BYTES: u64 = 8 << 20;
 
-/// See [`Space::lead_bytes`].
-const LEADS_PER_LIMIT: u64 = 64;
-
 /// XFS wants far more free blocks for a new file than it then uses.
 fn is_on_xfs(fs: &dyn FileSystem, dir: &Path) -> bool {
     fs.uses_descriptors() && super::platform::is_xfs(dir)
@@ -399,8 +396,11 @@ impl Space {
     /// How close to the limit appends may come before space is freed ahead of them. `None` in a store, which admits its writes itself.
     #[inline]
     fn lead_bytes(&self) -> Option<u64> {
-        let limit = self.limit()?;
-        (!self.rules().treats_disk_as_limit).then_some(limit / LEADS_PER_LIMIT)
+        let ledger = self
+            .ledger
+            .get()
+            .filter(|ledger| ledger.budget().is_some())?;
+        (!self.rules().treats_disk_as_limit).then_some(ledger.lead_bytes)
     }
 
     /// If appends have come that close since the last call, returns a request for twice that space.
@@ -462,7 +462,16 @@ impl Space {
         let Some(ledger) = self.ledger.get() else {
             return Ok(0);
         };
-        let claimed = match ledger.claim_quickly(request) {
+        match ledger.claim_quickly(request, ledger.lead_bytes) {
+            Some(claimed) => Ok(claimed),
+            None => self.claim_near_limit(ledger, request),
+        }
+    }
+
+    /// Claims space for a write that is not ordinary or comes close to the limit. In the latter case it asks for space to be freed.
+    #[cold]
+    fn claim_near_limit(&self, ledger: &Ledger, request: &Request) -> Result<u64> {
+        let claimed = match ledger.claim_quickly(request, 0) {
             Some(claimed) => claimed,
             None => self.claim_exactly(ledger, request)?,
         };

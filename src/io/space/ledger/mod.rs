@@ -62,12 +62,16 @@ pub(super) struct Disk {
     pub(super) unusable: u64,
 }
 
+const LEADS_PER_LIMIT: u64 = 64;
+
 /// It has a limit, a disk, or both.
 #[derive(Debug)]
 pub(super) struct Ledger {
     limit: Option<Budget>,
     disk: Option<Disk>,
     block: u64,
+    /// How close to the limit appends may come before space is freed ahead of them.
+    pub(super) lead_bytes: u64,
     /// Whether it is a store that has had no space for a plain write since it was opened. An earlier release or a higher limit may have
     /// filled its relief reserve with data that no compaction frees, so it counts as crowded.
     is_full_since_opening: AtomicBool,
@@ -141,6 +145,9 @@ impl Ledger {
             limit: bounds.limit,
             disk: bounds.disk,
             block,
+            lead_bytes: bounds
+                .limit
+                .map_or(0, |budget| budget.limit / LEADS_PER_LIMIT),
             is_full_since_opening: AtomicBool::new(bounds.treats_disk_as_limit),
             plain_ceiling: AtomicU64::new(0),
             ample_ceiling: AtomicU64::new(0),
@@ -354,9 +361,9 @@ impl Ledger {
         self.taken.load(SeqCst) <= self.plain_ceiling.load(SeqCst)
     }
 
-    /// Sets space aside for a plain write of an ordinary size if it clearly fits, and returns how much.
+    /// Sets space aside for a plain write of an ordinary size if it clearly fits with `spare` bytes, and returns how much.
     #[inline]
-    pub(super) fn claim_quickly(&self, request: &Request) -> Option<u64> {
+    pub(super) fn claim_quickly(&self, request: &Request, spare: u64) -> Option<u64> {
         let is_ordinary = |budget: Budget| request.rewrite <= budget.segment_bytes();
         if request.rank != Rank::Plain
             || request.margin != 0
@@ -364,7 +371,7 @@ impl Ledger {
         {
             return None;
         }
-        let cost = self.cost_max(request.bytes);
+        let cost = self.cost_max(request.bytes) + spare;
         let claimed = self.take_if(request.bytes, |taken| {
             taken + cost <= self.plain_ceiling.load(SeqCst)
         })?;
