@@ -4079,7 +4079,7 @@ klog_status klog_topic_cursor_open(klog_manager manager,
 #define KLOG_CURSOR_MERGE 2
 
 /**
- * Returns up to cap records, and writes their number to *count. partitions[i] is the partition of records[i]. Their
+ * Returns up to cap records, and writes their number to *count. partitions receives the partition of each. Their
  * keys, values and headers are valid until the next read of the cursor.
  *
  * Returns KLOG_ERR_END at the end of all partitions. A cursor that follows waits there for up to timeout_ms (0: do not
@@ -5687,8 +5687,8 @@ klog_status klog_backup_start_with(const char *dir,
  * With a group, the job then commits the end of each copied log for it in dir. A topic that lists the group in
  * klog.retention.groups keeps the records that are not copied yet.
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir, target and out are required; group may be null with
- * group_len 0; err is nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir, target and out are required; group and err are
+ * nullable.
  */
 KLOG_NODISCARD
 klog_status klog_backup_start_keeping(const char *dir,

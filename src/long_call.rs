@@ -167,10 +167,8 @@ impl Job {
         Self::start(fs, source, move |fs, source| {
             let targets = std::slice::from_ref(&target);
             let selection = Selection::in_dir(source, None);
-            let mut done = selection.copy(fs, targets, &config, options)?;
-            if let Some(group) = &group {
-                selection.commit_copied(fs, &config, group, &mut done);
-            }
+            let mut done =
+                selection.copy_for_group(fs, targets, &config, options, group.as_deref())?;
             // The others describe a recovery of the source that only happened in memory.
             done.findings.retain(|finding| {
                 matches!(finding.kind, FindingKind::Failed | FindingKind::Ignored)

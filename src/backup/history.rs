@@ -16,7 +16,7 @@ use super::compare::{Existing, Layout};
 use super::stage::{Staged, Stager, is_reused, loading, staged_path};
 use super::state::{Entries, LogState};
 use super::target::{STAGED, TAIL, Target};
-use super::{BackupOptions, Copied};
+use super::{BackupOptions, Copied, Run};
 use crate::config::{ConfigSet, LogConfig, TopicOverrides, TopicSettings};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::BatchHeader;
@@ -45,6 +45,8 @@ pub(super) struct History {
     keep_ms: Option<i64>,
     /// Whether the history had logs before this run. It is then expected to get each new log from its first record.
     is_update: bool,
+    /// Whether an update only deletes what has expired, and copies nothing.
+    only_expires: bool,
     topics: BTreeMap<String, Topic>,
 }
 
@@ -117,6 +119,7 @@ impl History {
             fs: Arc::clone(fs),
             keep_ms,
             is_update,
+            only_expires: false,
             topics: BTreeMap::new(),
         }))
     }
@@ -223,6 +226,34 @@ fn own_settings(fs: &dyn FileSystem, dir: &Path) -> Result<Option<StoredTopic>> 
     Ok(stored.filter(|stored| stored.id == SETTINGS_ID))
 }
 
+impl Run<'_> {
+    /// After a failure for lack of space, deletes what has expired. An update does that only once it has stored the new records, so the
+    /// disk would otherwise stay full.
+    pub(super) fn expire_if_full(&mut self) -> Result<()> {
+        let is_full = self
+            .done
+            .findings
+            .iter()
+            .any(|found| found.status == Some(ErrorKind::NoSpace));
+        let Some(history) = self.history.as_mut().filter(|_| is_full) else {
+            return Ok(());
+        };
+        history.only_expires = true;
+        // The caller gets the result of the update itself.
+        let done = std::mem::take(&mut self.done);
+        for partition in self.sources.planned.clone() {
+            let target = &self.targets[self.target_for(0, &partition)];
+            if own_settings(&*target.fs, &target.dir_of(&partition))?.is_some()
+                && let Some((to, staged)) = self.stage_log(&partition)
+            {
+                self.install(to, &staged);
+            }
+        }
+        self.done = done;
+        Ok(())
+    }
+}
+
 impl Stager<'_> {
     /// Whether a history keeps more of `log` than its source. A log that it has kept so far stays so if the source becomes compacted.
     pub(super) fn is_kept(&self, log: &Log) -> Result<bool> {
@@ -262,10 +293,14 @@ impl Stager<'_> {
         if let Some(held) = &held {
             self.check_continues(view, log, held)?;
         }
-        let from = held_end.unwrap_or_default().max(log.start_offset());
-        let (mut pieces, corruption) = read_pieces(log, from)?;
+        let mut from = held_end.unwrap_or_default();
+        let (mut pieces, mut corruption) = (Vec::new(), None);
+        if !history.only_expires {
+            from = from.max(log.start_offset());
+            (pieces, corruption) = read_pieces(log, from)?;
+        }
         let mut end = pieces.last().map_or(from, |last| last.offsets.end);
-        if corruption.is_none() {
+        if corruption.is_none() && !history.only_expires {
             end = log.end_offset();
         } else {
             state.limit_to(view, log, from..end)?;
@@ -303,6 +338,10 @@ impl Stager<'_> {
             .max(first_base);
         let copied = self.write_segments(&planned, &layout, start..end)?;
 
+        // The history takes over the losses that the source has accepted among the new records.
+        state
+            .lost
+            .retain(|lost| lost.is_accepted && (from..end).contains(&(lost.offsets.end + -1)));
         self.keep_own_state(&mut state, &topic, gap.clone(), start)?;
         let mut unreported = Vec::from_iter(gap);
         if !self.is_new && !self.target.has_entry(&self.partition.to_string()) {
@@ -389,9 +428,8 @@ impl Stager<'_> {
     fn check_continues(&self, view: &View<'_>, log: &Log, held: &Log) -> Result<()> {
         let end = held.end_offset();
         let last = end + -1;
-        let fingerprint = |header: BatchHeader| (header.last_offset, header.crc);
-        let own = batch_at(held, last)?.map(fingerprint);
-        let other = batch_at(log, last)?.map(fingerprint);
+        let own = batch_at(held, last)?.and_then(fingerprint);
+        let other = batch_at(log, last)?.and_then(fingerprint);
         let existing = Existing {
             has_batches: held.size_bytes() > 0,
             overlaps: own.is_some() && own == other,
@@ -485,7 +523,8 @@ impl Stager<'_> {
         Ok(copied)
     }
 
-    /// Replaces what `state` says of the source's settings, leader epochs and losses by what holds for the history from `start` on.
+    /// Replaces what `state` says of the source's settings and leader epochs by what holds for the history, and adds its losses from
+    /// `start` on.
     fn keep_own_state(
         &self,
         state: &mut LogState,
@@ -496,14 +535,15 @@ impl Stager<'_> {
         let source = state.properties.as_ref();
         let source = source.and_then(|file| log_properties::parse(&file.content).ok());
         let mut log_id = source.and_then(|source| source.log_id);
-        state.lost.clear();
         if !self.is_new {
             let (fs, dir) = (&*self.held_fs, &*self.dir);
             log_id = log_id.or(properties_in(fs, dir)?.and_then(|held| held.log_id));
             // Recovery adds the epochs of the new batches.
             let epochs = read_file(fs, &dir.join(epoch_checkpoint::FILE))?;
             state.epochs = epochs.unwrap_or_else(|| epoch_checkpoint::write(&[]));
-            state.lost = manifest_file::read(fs, dir)?.lost;
+            let mut lost = manifest_file::read(fs, dir)?.lost;
+            lost.retain(|own| !state.lost.contains(own));
+            state.lost.splice(..0, lost);
         }
         state.lost.retain(|lost| lost.offsets.end >= start);
         if let Some(offsets) = gap {
@@ -538,6 +578,13 @@ impl Piece {
             first_time: TimestampMs::NONE,
         }
     }
+}
+
+/// What identifies a batch. There is none if erasing, compaction or a repair has removed some of its records.
+fn fingerprint(header: BatchHeader) -> Option<(Offset, u32)> {
+    let offsets = header.last_offset.0 - header.base_offset.0 + 1;
+    let has_lost_records = header.is_v2() && i64::from(header.record_count) < offsets;
+    (!has_lost_records).then_some((header.last_offset, header.crc))
 }
 
 /// The header of the intact batch that holds `offset`, if the log has one.

@@ -112,8 +112,6 @@ impl Backup {
     /// Adds the work of an earlier round.
     fn after(mut self, earlier: Self) -> Self {
         self.removed.extend(earlier.removed);
-        self.findings
-            .extend(earlier.findings.into_iter().filter(is_gap));
         for before in earlier.copied {
             if let Ok(at) = self
                 .copied
@@ -140,6 +138,19 @@ impl Selection {
         config: &Resolved,
         options: BackupOptions,
     ) -> Result<Backup> {
+        self.copy_for_group(fs, targets, config, options, None)
+    }
+
+    /// As [`Self::copy`]. With a `group`, it then commits the end of each copied log in its source, so that `klog.retention.groups`
+    /// releases those records.
+    pub fn copy_for_group(
+        &self,
+        fs: &Arc<dyn FileSystem>,
+        targets: &[PathBuf],
+        config: &Resolved,
+        options: BackupOptions,
+        group: Option<&str>,
+    ) -> Result<Backup> {
         let resolve = |dirs: &[PathBuf]| {
             dirs.iter()
                 .map(|dir| absolute(dir))
@@ -151,29 +162,25 @@ impl Selection {
             .try_for_each(|dir| ensure_is_dir(&**fs, dir))?;
         let selection = Self::new(resolve(&self.dirs)?, self.only.clone());
         let targets = resolve(targets)?;
-        let done = selection.copy_in_rounds(fs, &targets, config, options, &Offsets::new())?;
+        let done =
+            selection.copy_in_rounds(fs, &targets, config, options, group, &Offsets::new())?;
         let misplaced = selection.misplaced_copies(&**fs, &targets, &done.copied)?;
         // A history stays where it is, because the source no longer has all its records.
         if misplaced.is_empty() || is_any_history(&**fs, &targets)? {
             return Ok(done);
         }
-        let moved = selection.copy_in_rounds(fs, &targets, config, options, &misplaced)?;
+        let moved = selection.copy_in_rounds(fs, &targets, config, options, group, &misplaced)?;
         Ok(moved.after(done))
     }
 
-    /// Commits the end of each log that was copied for `group` in its source, so that `klog.retention.groups` releases those records.
-    /// A failure becomes a finding.
-    pub fn commit_copied(
+    /// Commits the end of each copied log for `group`. A failure becomes a finding.
+    fn commit_copied(
         &self,
         fs: &Arc<dyn FileSystem>,
         config: &Resolved,
         group: &str,
         done: &mut Backup,
     ) {
-        // A gap is already marked as reported, so nothing may delay its report. The next copy commits.
-        if done.findings.iter().any(is_gap) {
-            return;
-        }
         let commit_all = || {
             let (manager, mut outcome) = (self.open_consumer(fs, config)?, Ok(()));
             for Copied { partition, end, .. } in &done.copied {
@@ -202,6 +209,7 @@ impl Selection {
         targets: &[PathBuf],
         config: &Resolved,
         options: BackupOptions,
+        group: Option<&str>,
         misplaced: &Offsets,
     ) -> Result<Backup> {
         let (mut done, mut round) = (Backup::default(), 0);
@@ -216,6 +224,14 @@ impl Selection {
             }
             done = run.done.after(done);
             if is_atomic || run.has_failed || round == ROUNDS_MAX {
+                if let Some(group) = group {
+                    self.commit_copied(fs, config, group, &mut done);
+                }
+                // This comes last, so that nothing keeps the caller from getting the gaps.
+                let gaps: Vec<_> = done.findings.iter().filter(|found| is_gap(found)).collect();
+                for target in &mut run.targets {
+                    target.mark_reported(gaps.iter().filter_map(|gap| gap.partition.as_ref()))?;
+                }
                 return Ok(done);
             }
         }
@@ -426,6 +442,7 @@ impl<'a> Run<'a> {
         self.sources
             .choose_instant(has_owner_changed, &mut self.done.findings)?;
         let is_atomic = self.copy_logs()?;
+        self.expire_if_full()?;
         if self.sources.selection.only.is_empty() {
             for from in 0..self.sources.dirs.len() {
                 if let Err(e) = self.copy_dir_files(from) {
@@ -448,16 +465,6 @@ impl<'a> Run<'a> {
             .map(|target| target.path.clone())
             .collect();
         link_siblings(&*self.targets[0].fs, &paths, &paths)?;
-        // This comes last, so that no failure keeps the caller from getting the gaps.
-        let gaps: Vec<_> = self
-            .done
-            .findings
-            .iter()
-            .filter(|found| is_gap(found))
-            .collect();
-        for target in &mut self.targets {
-            target.mark_reported(gaps.iter().filter_map(|gap| gap.partition.as_ref()))?;
-        }
         self.done
             .copied
             .sort_by(|a, b| a.partition.cmp(&b.partition));

@@ -415,6 +415,11 @@ impl<'a> Stager<'a> {
                 "{to} is unchanged because the source is corrupt"
             ))),
             (Some(_), None) if self.may_overwrite => Ok(!self.is_new),
+            (Some(conflict), None) if self.target.is_history => {
+                Err(Error::invalid_argument(format!(
+                    "{to} is unchanged because {conflict}; remove it with `klog delete-topic`, or start a new history in another directory"
+                )))
+            }
             (Some(conflict), None) => Err(Error::invalid_argument(format!(
                 "{to} is unchanged because {conflict}; check the order of source and target. To restore from it, run \
                  `klog copy {} NEW_DIR`. Otherwise copy to a new directory, or overwrite it with {OVERWRITE}",

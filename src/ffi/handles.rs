@@ -546,7 +546,12 @@ pub(crate) fn with_write_batch<T>(
         return Err(wrong_object());
     };
     let _poison = check_poison(call, &open.poison, access)?;
-    if open.manager.strong_count() == 0 {
+    // A topic's cursor may keep a closed manager in memory.
+    if !open
+        .manager
+        .upgrade()
+        .is_some_and(|manager| manager.is_open())
+    {
         return Err(Error::new(ErrorKind::Closed, "the manager is closed"));
     }
     let mut batch = open

@@ -101,8 +101,8 @@ pub unsafe extern "C" fn klog_backup_start_with(
 /// With a group, the job then commits the end of each copied log for it in dir. A topic that lists the group in
 /// klog.retention.groups keeps the records that are not copied yet.
 ///
-/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir, target and out are required; group may be null with
-/// group_len 0; err is nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir, target and out are required; group and err are
+/// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub unsafe extern "C" fn klog_backup_start_keeping(
@@ -150,7 +150,8 @@ fn start_backup(
                 )));
             }
         };
-        let group = Some(text(group.0, group.1, "group")?).filter(|group| !group.is_empty());
+        let group_len = if group.0.is_null() { 0 } else { group.1 };
+        let group = Some(text(group.0, group_len, "group")?).filter(|group| !group.is_empty());
         let options = BackupOptions {
             keep,
             overwrite: flags & KLOG_BACKUP_OVERWRITE != 0,

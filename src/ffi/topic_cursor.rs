@@ -128,7 +128,7 @@ fn write_if_given<T>(place: *mut T, value: T) {
     }
 }
 
-/// Returns up to cap records, and writes their number to *count. partitions[i] is the partition of records[i]. Their
+/// Returns up to cap records, and writes their number to *count. partitions receives the partition of each. Their
 /// keys, values and headers are valid until the next read of the cursor.
 ///
 /// Returns KLOG_ERR_END at the end of all partitions. A cursor that follows waits there for up to timeout_ms (0: do not

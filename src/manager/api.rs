@@ -267,6 +267,10 @@ impl Manager {
         self.lifecycle.refresh()
     }
 
+    pub(crate) fn is_open(&self) -> bool {
+        self.context.check_open().is_ok()
+    }
+
     /// Whether [`Self::refresh`] is known to find no new log.
     pub(crate) fn has_all_logs(&self) -> bool {
         self.lifecycle.has_all_logs()

@@ -54,6 +54,39 @@ fn a_restored_history_goes_on_and_reports_a_gap_once() {
 }
 
 #[test]
+fn a_history_goes_on_after_an_erasure_or_a_repair_in_its_last_batch() {
+    for change in [
+        "erase /data t --key me --apply",
+        "erase /history t --key me --apply",
+        "repair /history --apply",
+    ] {
+        let scratch = tempfile::tempdir().unwrap();
+        let dir = scratch.path();
+        std::fs::create_dir(dir.join("data")).unwrap();
+        let source = Home::at(&dir.join("data")).with_klog_defaults();
+        let owner = source.open();
+        fill(&t0(&owner), 1);
+        append(&t0(&owner), &[rec(NOW, "me", "v"), rec(NOW, "you", "v")]);
+        owner.close().unwrap();
+        output(dir, "copy /data /history --keep forever");
+        if change.starts_with("repair") {
+            let segment = dir.join("history/t-0/00000000000000000000.log");
+            let mut bytes = std::fs::read(&segment).unwrap();
+            *bytes.last_mut().unwrap() ^= 1;
+            std::fs::write(segment, bytes).unwrap();
+        }
+        output(dir, change);
+        fill(&t0(&source.open()), 1);
+        output(dir, "copy /data /history");
+        let offsets = output(dir, "cat /history t --template %o");
+        assert!(
+            offsets.starts_with("0 ") && offsets.ends_with(" 3 "),
+            "{offsets}"
+        );
+    }
+}
+
+#[test]
 fn cat_merges_the_partitions_by_timestamp() {
     let home = Home::new();
     let owner = home.open();

@@ -321,3 +321,65 @@ fn following_lasts_until_its_time_although_all_partitions_have_ended() {
         [(1, 0, 5)]
     );
 }
+
+#[test]
+fn a_second_follower_of_a_reader_starts_at_the_present_end() {
+    let home = Home::new().with_klog_defaults();
+    let owner = home.open();
+    put(&owner, 0, &[0]);
+    let reader = Arc::new(home.follow());
+    let follow = || {
+        open(&reader, |o| {
+            (o.start, o.follows) = (TopicStart::Latest, true);
+        })
+    };
+    // Refreshes make the reader watch its logs.
+    (0..20).for_each(|_| reader.refresh().unwrap());
+    next(&mut follow(), 10, &Patience::of(Duration::from_millis(600))).unwrap_err();
+    put(&owner, 0, &[1]);
+    let mut cursor = follow();
+    put(&owner, 0, &[2]);
+    assert_eq!(
+        next(&mut cursor, 10, &Patience::of(LONG)).unwrap(),
+        [(0, 2, 2)]
+    );
+}
+
+#[test]
+fn a_follower_waits_for_the_time_at_which_it_starts() {
+    let home = Home::new().with_klog_defaults();
+    let manager = Arc::new(home.open());
+    put(&manager, 0, &[0]);
+    let start = TopicStart::Time(TimestampMs(NOW + 100));
+    let mut cursor = open(&manager, |o| (o.start, o.follows) = (start, true));
+    put(&manager, 0, &[50]);
+    let idle = next(&mut cursor, 10, &Patience::NONE).unwrap_err();
+    assert_eq!(idle.kind(), ErrorKind::TimedOut);
+    put(&manager, 0, &[60, 100, 70]);
+    assert_eq!(
+        next(&mut cursor, 10, &Patience::of(LONG)).unwrap(),
+        [(0, 3, 100), (0, 4, 70)]
+    );
+}
+
+#[test]
+fn a_deletion_is_reported_before_the_records_of_the_next_log_of_that_name() {
+    let home = Home::new().with_klog_defaults();
+    let manager = Arc::new(home.open());
+    put(&manager, 0, &[0]);
+    let mut cursor = open(&manager, |options| options.follows = true);
+    assert_eq!(next(&mut cursor, 10, &Patience::NONE).unwrap().len(), 1);
+    next(&mut cursor, 10, &Patience::NONE).unwrap_err();
+    manager
+        .delete_log(log(&manager, "t-0").partition())
+        .unwrap();
+    put(&manager, 0, &[9]);
+    // The next call begins with a search.
+    std::thread::sleep(Duration::from_millis(550));
+    let deleted = next(&mut cursor, 10, &Patience::NONE).unwrap_err();
+    assert_eq!(deleted.kind(), ErrorKind::UnknownTopicOrPartition);
+    assert_eq!(
+        next(&mut cursor, 10, &Patience::of(LONG)).unwrap(),
+        [(0, 0, 9)]
+    );
+}

@@ -37,7 +37,7 @@ pub enum TopicStart {
     Earliest,
     /// At the end, so that it returns only new records.
     Latest,
-    /// At the first record whose timestamp is at least this, or else at the end.
+    /// At the first record whose timestamp is at least this, which may be one that is yet to come.
     Time(TimestampMs),
 }
 
@@ -349,7 +349,8 @@ impl TopicCursor {
     /// Adds the new partitions. Unless the cursor follows, it also tries the idle ones again.
     fn find_partitions(&mut self) -> Result<()> {
         // While the cursor follows, the waiter refreshes the idle partitions.
-        let is_current = self.is_following() && self.manager.has_all_logs();
+        let is_current =
+            !self.partitions.is_empty() && self.is_following() && self.manager.has_all_logs();
         // Any other failure is that of one log. If it belongs to the topic, a read or the listing below reports it.
         if (self.topic.is_some() || self.waiter.is_some())
             && !is_current
@@ -392,9 +393,12 @@ impl TopicCursor {
             }
         }
         for log in logs {
-            let known = self.by_number.get(&log.partition().partition);
-            if known.is_some_and(|known| Arc::ptr_eq(self.partitions[*known].cursor.log(), &log)) {
-                continue;
+            if let Some(&known) = self.by_number.get(&log.partition().partition) {
+                if Arc::ptr_eq(self.partitions[known].cursor.log(), &log) {
+                    continue;
+                }
+                // The deletion of the old log is reported before the records of the new one.
+                self.enqueue_if_idle(known);
             }
             let (partition, errors) = Partition::open(&self.manager, &log, &self.options, is_new)?;
             let at = self.add_partition(partition);

@@ -36,6 +36,8 @@ pub(super) struct Partition {
     passed: Option<usize>,
     /// The size of its buffers when it was last read. It is 0 while it has none.
     pub(super) memory_bytes: usize,
+    /// The time at which it starts, while the log has no such record yet.
+    awaited_time: Option<TimestampMs>,
     /// The offset at which it ends.
     upto: Offset,
     /// The offset after the last record or error that the caller has had. `cursor` may be further.
@@ -54,6 +56,7 @@ impl Partition {
             state: State::Active,
             unplanned: 0..0,
             memory_bytes: 0,
+            awaited_time: None,
             upto,
             committed: None,
         }
@@ -84,14 +87,9 @@ impl Partition {
             };
             has_commit = manager.committed_offset(log, group)?.is_some();
         }
-        let mut position = cursor.position();
+        let (mut position, mut awaited_time) = (cursor.position(), None);
         match options.start {
-            TopicStart::Time(time) if !has_commit => {
-                let end = log.latest_offset(options.isolation);
-                let found = log.offset_for_timestamp(TimeTarget::At(time))?;
-                position = found.map_or(end, |found| found.offset);
-                cursor.seek(position);
-            }
+            TopicStart::Time(time) if !has_commit => awaited_time = Some(time),
             _ if !has_commit && is_new => {
                 position = Offset::ZERO;
                 cursor.seek(position);
@@ -107,11 +105,27 @@ impl Partition {
             }
             _ => {}
         }
-        let partition = Self {
+        let mut partition = Self {
+            awaited_time,
             position,
             ..Self::new(cursor, Offset::MAX)
         };
+        partition.seek_awaited_time()?;
         Ok((partition, errors))
+    }
+
+    /// Moves to the first record of the awaited time, or else to the end.
+    fn seek_awaited_time(&mut self) -> Result<()> {
+        let Some(time) = self.awaited_time else {
+            return Ok(());
+        };
+        let log = self.cursor.log();
+        let end = log.latest_offset(self.cursor.isolation());
+        let found = log.offset_for_timestamp(TimeTarget::At(time))?;
+        self.position = found.map_or(end, |found| found.offset);
+        self.awaited_time = self.awaited_time.filter(|_| found.is_none());
+        self.cursor.seek(self.position);
+        Ok(())
     }
 
     pub(super) fn number(&self) -> i32 {
@@ -123,6 +137,13 @@ impl Partition {
     pub(super) fn read(&mut self, max: usize, until: Option<TimestampMs>) -> Result<()> {
         self.update_position();
         self.unplanned = 0..0;
+        // The read reports why a lookup fails, and ends a partition that was deleted.
+        if self.seek_awaited_time().is_err() {
+            self.awaited_time = None;
+        } else if self.awaited_time.is_some() {
+            self.state = State::Idle;
+            return Ok(());
+        }
         let from = self.cursor.position();
         // A read reports a start beyond the end of the log.
         if from >= self.upto && from <= self.cursor.log().end_offset() {

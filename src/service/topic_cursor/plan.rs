@@ -19,8 +19,8 @@ use crate::types::TimestampMs;
 const TURN_BYTES: usize = 256 << 10;
 /// Without a merge, a call returns records of at most this many partitions.
 const TURNS_MAX: usize = 32;
-/// The bounds of a read in a merge. Larger buffers would push each other out of the processor's cache.
-const MERGE_READ_BYTES: (usize, usize) = (4 << 10, 32 << 10);
+/// The bounds of a read in a merge.
+const MERGE_READ_BYTES: (usize, usize) = (4 << 10, 128 << 10);
 /// A merge decodes this many records of a partition at a time.
 const MERGE_RECORDS: usize = 128;
 

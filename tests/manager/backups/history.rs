@@ -55,6 +55,16 @@ fn update(disk: &SimFs, keep: Option<Duration>) -> klog::Result<Backup> {
     copy(disk.clone(), &["/data"], "/history", options)
 }
 
+fn update_for_group(disk: &SimFs) -> klog::Result<Backup> {
+    let (fs, mut options) = (Arc::new(disk.clone()) as _, BackupOptions::default());
+    options.keep = FOREVER;
+    let (source, config) = (
+        Selection::new(paths(&["/data"]), Vec::new()),
+        ConfigSet::broker().resolve()?,
+    );
+    source.copy_for_group(&fs, &paths(&["/history"]), &config, options, Some("h"))
+}
+
 fn must_update(disk: &SimFs, keep: Option<Duration>) {
     let done = update(disk, keep);
     assert!(is_complete(&done), "{done:?}");
@@ -288,6 +298,53 @@ fn an_update_restores_the_settings_that_an_owner_has_replaced() {
 }
 
 #[test]
+fn an_update_with_a_gap_commits_for_its_group() {
+    let disk = SimFs::new();
+    let manager = open(&disk, "/data", RING);
+    fill(&t0(&manager), 1);
+    must_update(&disk, FOREVER);
+    fill(&t0(&manager), 60);
+    assert_eq!(failures(update_for_group(&disk)).len(), 1);
+    let committed = manager.committed_offset(&t0(&manager), "h").unwrap();
+    assert_eq!(committed, Some(Offset(61)));
+}
+
+#[test]
+fn the_copy_of_a_history_accepts_its_gap() {
+    let disk = SimFs::new();
+    let manager = open(&disk, "/data", RING);
+    for count in [1, 60] {
+        fill(&t0(&manager), count);
+        update(&disk, FOREVER).unwrap();
+    }
+    for _ in 0..2 {
+        let done = copy(
+            disk.clone(),
+            &["/history"],
+            "/second",
+            BackupOptions::default(),
+        );
+        assert!(is_complete(&done), "{done:?}");
+        assert_eq!(damage(&disk, "/second"), [""; 0]);
+    }
+}
+
+#[test]
+fn a_full_history_deletes_what_has_expired_and_then_goes_on() {
+    let disk = SimFs::new();
+    let manager = open(&disk, "/data", &[]);
+    fill_aged(&t0(&manager), 3000, 30 * 3_600_000);
+    must_update(&disk, FOREVER);
+    let dir = Path::new("/history");
+    disk.set_capacity_below(dir, disk.bytes_used_below(dir) + 20_000);
+    fill(&t0(&manager), 1000);
+    let full = failures(update(&disk, Some(Duration::from_hours(24))));
+    assert_eq!(full[0].0, Some(ErrorKind::NoSpace), "{full:?}");
+    must_update(&disk, None);
+    assert_eq!(kept(&disk), (3000..4000).collect::<Vec<_>>());
+}
+
+#[test]
 fn a_gap_does_not_commit_an_open_transaction() {
     let disk = SimFs::new();
     let manager = open(&disk, "/data", RING);
@@ -382,13 +439,7 @@ fn a_group_keeps_the_source_from_deleting_what_is_not_copied() {
     );
     for _ in 0..3 {
         fill(&t0(&manager), 60);
-        let mut done = update(&disk, FOREVER).unwrap();
-        let (fs, config) = (
-            Arc::new(disk.clone()) as _,
-            ConfigSet::broker().resolve().unwrap(),
-        );
-        Selection::new(paths(&["/data"]), Vec::new()).commit_copied(&fs, &config, "h", &mut done);
-        assert_eq!(failures(Ok(done)), []);
+        assert_eq!(failures(update_for_group(&disk)), []);
     }
     assert!(t0(&manager).start_offset().0 > 60);
     assert_eq!(kept(&disk), (0..180).collect::<Vec<_>>());

@@ -101,12 +101,15 @@ fn copy(args: &CopyArgs) -> Exit {
     options.allow_transactions = args.allow_transactions;
     options.keep = args.keep;
     crate::store::lock(&targets)?;
-    let mut done = progress::show("copying", || {
-        selection.copy(&memory::files(), &targets, &config, options)
+    let done = progress::show("copying", || {
+        selection.copy_for_group(
+            &memory::files(),
+            &targets,
+            &config,
+            options,
+            args.group.as_deref(),
+        )
     })?;
-    if let Some(group) = &args.group {
-        selection.commit_copied(&memory::files(), &config, group, &mut done);
-    }
     let printed = print(&done);
     let code = tell(&done.findings);
     if code == ExitCode::SUCCESS {
