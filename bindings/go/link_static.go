@@ -23,6 +23,8 @@ package klog
 #error "klog's library is not built: run `make go-lib` at the root of klog's repository, or build with -tags klog_dynamic"
 #else
 #include "klog_library.h"
+// `go run` reuses an executable unless the compiled package differs.
+__attribute__((used)) static const char klog_library_sum[] = KLOG_LIBRARY_SUM;
 #endif
 */
 import "C"
