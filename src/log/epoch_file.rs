@@ -9,7 +9,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::error::{ErrorKind, Result};
+use crate::error::Result;
 use crate::format::epoch_checkpoint;
 use crate::io::{
     FileSystem, OpenMode, read_file, remove_file_if_exists, replace_file, replace_file_unsynced,
@@ -121,15 +121,12 @@ impl EpochFile {
     }
 
     /// Writes what a deletion has put off, so that a broker finds the file as it would have left it. Both versions are valid, so
-    /// this needs no sync of the directory, and a lack of space is no failure.
+    /// this needs no sync of the directory.
     pub(super) fn store_raised_first(&mut self) -> Result<()> {
         if !self.lags {
             return Ok(());
         }
-        match self.store_without_dir_sync(self.cache.clone()) {
-            Err(e) if matches!(e.kind(), ErrorKind::NoSpace | ErrorKind::LogFull) => Ok(()),
-            stored => stored,
-        }
+        self.store_without_dir_sync(self.cache.clone())
     }
 
     /// Marks a loaded file as loose, so that it is written again. This is for a log whose last owner may have been killed before the log's
