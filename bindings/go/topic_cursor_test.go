@@ -103,3 +103,25 @@ func TestAHistoryKeepsWhatItsSourceDeletes(t *testing.T) {
 	expectEqual(t, topicText(t, reader, klog.TopicCursorOptions{}), "0@0=0a 0@1=0b 0@2=0c ")
 	expectError(t, errorOf(klog.BackupWith(ctx, dir, history, klog.BackupOptions{Keep: -time.Hour}, nil)), klog.ErrInvalidArgument)
 }
+
+func TestWaitingTopicCursorsHoldNoThreads(t *testing.T) {
+	manager := must[*klog.Manager](t)(klog.Open(ctx, []string{t.TempDir()}, nil))
+	defer manager.Close()
+	topicWith(t, manager, "0a")
+	const count = 100
+	before := threads(t)
+	var reads []<-chan error
+	for range count {
+		cursor := must[*klog.TopicCursor](t)(manager.TopicCursor("t", &klog.TopicCursorOptions{Follow: true, Latest: true}))
+		defer cursor.Close()
+		reads = append(reads, started(func() error { return errorOf(cursor.Next(within(t))) }))
+		time.Sleep(time.Millisecond)
+	}
+	if added := threads(t) - before; added >= count/4 {
+		t.Errorf("%d waits took %d threads", count, added)
+	}
+	topicWith(t, manager, "0b")
+	for _, read := range reads {
+		expectError(t, <-read, nil)
+	}
+}
