@@ -6,7 +6,7 @@
 //!
 //! Implements tests/spec/state.md 7, tests/spec/records.md 10 and tests/spec/hard-cases.md HC17.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::Result;
@@ -32,7 +32,7 @@ fn first_epochs() -> EpochCache {
 #[derive(Debug)]
 pub(super) struct EpochFile {
     fs: Arc<dyn FileSystem>,
-    path: PathBuf,
+    dir: Arc<Path>,
     cache: EpochCache,
     /// The epochs in the file. `None` if they are unknown or invalid, so that the file must be rewritten whatever the cache holds.
     stored: Option<EpochCache>,
@@ -53,20 +53,23 @@ pub(super) enum EpochFileState {
 
 impl EpochFile {
     /// Reads the file. If it is missing, creates an empty one, as Kafka does.
-    pub(super) fn open(fs: &Arc<dyn FileSystem>, dir: &Path) -> Result<(Self, EpochFileState)> {
+    pub(super) fn open(
+        fs: &Arc<dyn FileSystem>,
+        dir: &Arc<Path>,
+    ) -> Result<(Self, EpochFileState)> {
         let path = dir.join(epoch_checkpoint::FILE);
         // A crash during a replacement may have left the temporary file, which is never used.
         remove_file_if_exists(&**fs, &path.with_extension("tmp"))?;
         let mut opened = Self {
             fs: Arc::clone(fs),
-            path,
+            dir: Arc::clone(dir),
             cache: EpochCache::default(),
             stored: Some(EpochCache::default()),
             is_loose: false,
             lags: false,
         };
-        let Some(content) = read_file(&**fs, &opened.path)? else {
-            opened.fs.open(&opened.path, OpenMode::Create)?;
+        let Some(content) = read_file(&**fs, &path)? else {
+            opened.fs.open(&path, OpenMode::Create)?;
             return Ok((opened, EpochFileState::Readable));
         };
         match epoch_checkpoint::parse(&content) {
@@ -209,7 +212,7 @@ impl EpochFile {
         self.stored = None;
         replace(
             &*self.fs,
-            &self.path,
+            &self.dir.join(epoch_checkpoint::FILE),
             &epoch_checkpoint::write(next.entries()),
         )?;
         self.stored = Some(next.clone());

@@ -62,8 +62,10 @@ struct Home {
 }
 
 impl LocalLog {
+    /// `dir` is `place.dir`, in the allocation that the segments share.
     pub(super) fn new(
         place: LogPlace,
+        dir: Arc<Path>,
         spill_fs: Option<Arc<SpillFs>>,
         config: &Arc<LogConfig>,
         topic_id: Option<Uuid>,
@@ -72,7 +74,7 @@ impl LocalLog {
             partition: place.partition,
             shared: Arc::clone(place.health.shared()),
             home: ArcSwap::from_pointee(Home {
-                dir: place.dir.into(),
+                dir,
                 health: place.health,
             }),
             fs: place.fs,

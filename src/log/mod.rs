@@ -184,7 +184,7 @@ impl Log {
             None => spill::allow(load).inspect_err(|_| fs.discard(&dir)),
         }?;
         let retired = std::mem::take(&mut loaded.retired);
-        let (log, notes) = Self::assemble(place, Some(fs), options, loaded);
+        let (log, notes) = Self::assemble(place, dir, Some(fs), options, loaded);
         // Computing the last stable offset may read the log. `assemble` cannot report a failure of that read, so it is repeated here.
         log.writer.lock().check_stable_offset()?;
         for base in retired {
@@ -200,8 +200,9 @@ impl Log {
             progress: None,
             ..options.clone()
         };
-        let (loaded, seen) = read_only::load(place.source(&place.dir.as_path().into(), options))?;
-        let (mut log, notes) = Self::assemble(place, None, options, loaded);
+        let dir: Arc<Path> = place.dir.as_path().into();
+        let (loaded, seen) = read_only::load(place.source(&dir, options))?;
+        let (mut log, notes) = Self::assemble(place, dir, None, options, loaded);
         let refresher = Refresher::new(&log.local, &log.published, &log.writer, options, seen);
         log.refresher = Some(Box::new(refresher));
         // The owner may have changed the log while it was being loaded.
@@ -213,6 +214,7 @@ impl Log {
 
     fn assemble(
         place: LogPlace,
+        dir: Arc<Path>,
         spill_fs: Option<Arc<SpillFs>>,
         options: &LoadOptions,
         mut loaded: Loaded,
@@ -220,6 +222,7 @@ impl Log {
         let notes = std::mem::take(&mut loaded.notes);
         let local = Arc::new(LocalLog::new(
             place,
+            dir,
             spill_fs,
             &options.config,
             loaded.topic_id,

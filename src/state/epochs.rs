@@ -90,6 +90,10 @@ impl EpochCache {
         {
             self.entries.pop();
         }
+        if self.entries.is_empty() {
+            // Most logs never have a second epoch.
+            self.entries.reserve_exact(1);
+        }
         self.entries.push(EpochEntry {
             epoch,
             start_offset,

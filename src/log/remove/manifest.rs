@@ -10,9 +10,7 @@
 //! Adding a segment late does little harm: if it is lost in the meantime, the loss merely goes unnoticed. So a background task adds
 //! segments, without a sync.
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::SeqCst};
-
-use once_cell::race::OnceBox;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering::SeqCst};
 
 use super::Remover;
 use crate::error::Result;
@@ -32,33 +30,30 @@ const CHECK_INTERVAL_MS: i64 = 60_000;
 /// manifest together with the old segments, and their loss would go unnoticed.
 const FILE_AGE_MS_MAX: i64 = 3_600_000;
 
-/// What the log knows about its manifest file. It is allocated at its first use, because most partitions of a broker never need it.
+/// What the log knows about its manifest file.
 #[derive(Debug, Default)]
 pub(super) struct ManifestState {
     /// Whether the log was loaded with a manifest. It then maintains the file even if its configuration does not ask for one.
     was_loaded: bool,
     /// The warning about listed segments that were missing when the log was loaded.
-    loss_at_load: Option<String>,
+    loss_at_load: Option<Box<str>>,
     /// All segments up to this base offset are known to be listed. The mutex also guards the file.
     listed_to: Mutex<Option<Offset>>,
     /// Whether the file is durable, so that power loss cannot restore the entry of a deleted segment.
     is_synced: AtomicBool,
     /// The number of running deletions, each of which holds an [`Unlisted`] guard.
-    deletions: AtomicUsize,
+    deletions: AtomicU32,
     /// When the file is next checked, on the monotonic clock.
     next_check_ms: AtomicI64,
 }
 
 impl ManifestState {
-    pub(super) fn at_load(was_loaded: bool, loss_at_load: Option<String>) -> OnceBox<Self> {
-        if !was_loaded {
-            return OnceBox::new();
-        }
-        OnceBox::with_value(Box::new(Self {
+    pub(super) fn at_load(was_loaded: bool, loss: Option<String>) -> Self {
+        Self {
             was_loaded,
-            loss_at_load,
+            loss_at_load: loss.map(Box::from),
             ..Self::default()
-        }))
+        }
     }
 }
 
@@ -72,25 +67,20 @@ impl Drop for Unlisted<'_> {
 }
 
 impl Remover {
-    fn manifest(&self) -> &ManifestState {
-        self.manifest.get_or_init(Box::default)
-    }
-
     pub(crate) fn loss_at_load(&self) -> Option<&str> {
-        self.manifest.get()?.loss_at_load.as_deref()
+        self.manifest.loss_at_load.as_deref()
     }
 
     /// Whether the log maintains a manifest. One with the rule `follows_kafka` (it has the same files as a broker's log) does so only if it
     /// was loaded with one.
     fn keeps_manifest(&self) -> bool {
-        self.manifest.get().is_some_and(|state| state.was_loaded)
-            || !self.local.config().rules.follows_kafka
+        self.manifest.was_loaded || !self.local.config().rules.follows_kafka
     }
 
     /// Keeps other threads from changing the file, for example while the log's directory is renamed. Also forgets which segments are
     /// listed, so that the next update reads the file again.
     pub(crate) fn freeze_manifest(&self) -> MutexGuard<'_, Option<Offset>> {
-        let mut listed_to = self.manifest().listed_to.lock();
+        let mut listed_to = self.manifest.listed_to.lock();
         *listed_to = None;
         listed_to
     }
@@ -140,8 +130,8 @@ impl Remover {
 
     /// Durably applies `change` before a deletion. Returns the guard of that deletion, and the stored manifest.
     fn update_manifest(&self, change: &dyn Fn(&mut Manifest)) -> Result<(Unlisted<'_>, Manifest)> {
-        self.manifest().deletions.fetch_add(1, SeqCst);
-        let unlisted = Unlisted(self.manifest());
+        self.manifest.deletions.fetch_add(1, SeqCst);
+        let unlisted = Unlisted(&self.manifest);
         if !self.keeps_manifest() {
             return Ok((unlisted, Manifest::default()));
         }
@@ -149,10 +139,10 @@ impl Remover {
         self.local.check_changeable()?;
         self.local.health().check()?;
         // The flag is cleared during the update, so that it stays false after a failure.
-        let is_synced = self.manifest().is_synced.swap(false, SeqCst);
+        let is_synced = self.manifest.is_synced.swap(false, SeqCst);
         let stored = manifest_file::update(self.local.fs(), &self.local.dir(), change, is_synced)
             .map_err(|e| self.local.record_error(e))?;
-        self.manifest().is_synced.store(true, SeqCst);
+        self.manifest.is_synced.store(true, SeqCst);
         Ok((unlisted, stored))
     }
 
@@ -162,13 +152,13 @@ impl Remover {
         if !self.keeps_manifest() {
             return;
         }
-        let Some(mut listed_to) = self.manifest().listed_to.try_lock() else {
+        let Some(mut listed_to) = self.manifest.listed_to.try_lock() else {
             return;
         };
         // A closed or read-only log must not change the file, except in the last call, which follows the close.
         let is_usable = is_closing || self.local.check_changeable().is_ok();
         // A running deletion has unlisted segments that must not be added again. So has a swap or truncation that failed halfway.
-        if !is_usable || self.manifest().deletions.load(SeqCst) > 0 || self.writer.is_suspended() {
+        if !is_usable || self.manifest.deletions.load(SeqCst) > 0 || self.writer.is_suspended() {
             return;
         }
         // List the segments that have a flushed record, from the one that holds the log start offset on.
@@ -179,12 +169,12 @@ impl Remover {
         let flushed = &kept[..kept.partition_point(|segment| segment.base_offset() < flushed_end)];
         let last_flushed = flushed.last().map(|segment| segment.base_offset());
         let now_ms = self.local.clock().monotonic().0;
-        let is_due = is_closing || now_ms >= self.manifest().next_check_ms.load(SeqCst);
+        let is_due = is_closing || now_ms >= self.manifest.next_check_ms.load(SeqCst);
         let needs_update = last_flushed > *listed_to || (is_due && last_flushed.is_some());
         if !needs_update {
             return;
         }
-        self.manifest()
+        self.manifest
             .next_check_ms
             .store(now_ms.saturating_add(CHECK_INTERVAL_MS), SeqCst);
         let first_unflushed = list.floor(flushed_end).map(|segment| segment.base_offset());

@@ -52,7 +52,7 @@ pub(super) struct Remover {
     unfinished: Mutex<Option<Box<resume::Unfinished>>>,
     /// The base offsets that may have `.cleaned` files.
     cleaned_bases: Mutex<BTreeSet<Offset>>,
-    manifest: once_cell::race::OnceBox<manifest::ManifestState>,
+    manifest: manifest::ManifestState,
 }
 
 impl Remover {
