@@ -279,7 +279,7 @@ impl Log {
             position.ok().flatten().unwrap_or(first.size_bytes())
         });
         let sizes = segments.iter().map(|segment| segment.size_bytes());
-        let bytes = sizes.clone().sum::<u64>().saturating_sub(deleted_bytes);
+        let bytes = sizes.sum::<u64>().saturating_sub(deleted_bytes);
         // The headroom for rewrites must fit the copy's largest segment. The copy divides an oversized segment between its batches, so only
         // a segment with a single batch keeps its size. The first segment is not copied whole if `deleted_bytes > 0`, so it is skipped.
         let unsplittable = segments
@@ -301,10 +301,19 @@ impl Log {
                 1 + 2 * bytes / roll_bytes
             }
         };
+        let mut by_segment = 0;
+        for segment in segments {
+            // A batch is never divided either, however large it is.
+            by_segment += if segment.has_several_batches() {
+                segments_for(segment.size_bytes())
+            } else {
+                1
+            };
+        }
         Request {
             bytes,
             // The estimate for all bytes together and the sum of the estimates per segment are both upper bounds, so the lower is used.
-            rolls: segments_for(bytes).min(sizes.map(segments_for).sum()),
+            rolls: segments_for(bytes).min(by_segment),
             // This supplies the rank, and the size that a rewrite may have to copy.
             ..request_for(largest, 1, &config, Rank::Plain)
         }

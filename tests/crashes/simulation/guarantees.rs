@@ -378,6 +378,11 @@ impl World {
                 "a write of {bytes} bytes that frees space is refused: {error}"
             ));
         }
+        // A move also writes what is appended to its log meanwhile.
+        let bytes = match self.running.ops[..] {
+            [Op::Move(log, _), _, ..] => bytes.max(self.log(log).map_or(0, |log| log.size_bytes())),
+            _ => bytes,
+        };
         let live = match dir {
             // A log that is being moved takes space in both directories.
             _ if self.running.inner_count > 0

@@ -383,3 +383,25 @@ fn a_follower_of_a_promoted_copy_notices_an_earlier_truncation() {
         );
     }
 }
+
+#[test]
+fn a_move_of_batches_above_the_roll_size_frees_no_space_for_rolls_that_cannot_happen() {
+    let records = |count, key, size| Records {
+        count,
+        key,
+        size,
+        age_ms: 5000,
+    };
+    check(
+        &[DirLimit],
+        &[
+            Run(Configure(0, "cleanup.policy", "compact,delete")),
+            Run(Configure(0, "retention.bytes", "800")),
+            Run(Configure(0, "klog.on.full", "refuse")),
+            Run(Append(0, records(3, 178, 120), Builder, false)),
+            Run(Flood(1)),
+            Run(Append(0, records(5, 0, 10), Builder, false)),
+            Run(Move(0, None)),
+        ],
+    );
+}
