@@ -514,6 +514,8 @@ fn the_reserve_may_have_any_content_and_length() {
     for content in [vec![], vec![0xff; 100], vec![1; 1 << 20]] {
         std::fs::write(&path, content).unwrap();
         let manager = home.open();
+        // Recovery writes before the first append, and a limit counts only this much.
+        assert!(std::fs::metadata(&path).unwrap().len() <= 256 << 10);
         put(&t0(&manager)).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().len(), 256 << 10);
         manager.close().unwrap();

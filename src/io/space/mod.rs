@@ -190,6 +190,16 @@ impl Space {
         Ok(())
     }
 
+    /// Shortens a reserve of fixed size that is longer than the limit counts it. A crash inside [`Self::probe_disk`] leaves it so.
+    pub(crate) fn trim_fixed_reserve(&self) {
+        if let Some(reserve) = self.reserve.get()
+            && self.store_reserve().is_none()
+        {
+            // After a failure, the first append sets its length.
+            let _ = reserve.lock().shrink(reserve.bytes());
+        }
+    }
+
     /// Gives tombstones their reserve on top of the present use under the limit, less the `transient` bytes. Returns whether they have
     /// gained space. The files of a restart, or values that are older than the limit, may have filled the reserve.
     pub(crate) fn renew_reserve(&self, transient: u64) -> bool {

@@ -199,10 +199,12 @@ fn open_spaces(
         match space.open(context.disk(), space_options, is_stored_by_klog) {
             Err(e) if e.kind() == ErrorKind::InvalidConfig => return Err(e),
             Err(e) => dir.fail(e, report),
-            Ok(()) if options.config.broker.stores_limit && !is_run_by_store => {
-                store_stated_limit(dir, stated_limit, context, report);
+            Ok(()) => {
+                space.trim_fixed_reserve();
+                if options.config.broker.stores_limit && !is_run_by_store {
+                    store_stated_limit(dir, stated_limit, context, report);
+                }
             }
-            Ok(()) => {}
         }
     }
     Ok(())
