@@ -134,18 +134,25 @@ fn without_a_manifest_only_a_leftover_index_shows_a_loss() {
 }
 
 #[test]
-fn a_partial_backup_says_so() {
+fn a_partial_backup_has_no_owner_until_it_is_accepted() {
     let (site, _) = backed_up();
     fs::write(
         site.path("d/klog.incomplete"),
         include_bytes!("../data/klog-v1.incomplete"),
     )
     .unwrap();
-    assert!(warnings_at_open(&site).contains("an incomplete copy: orders-0"));
+    let refused = Store::open(site.path("d")).unwrap_err();
+    assert_eq!(refused.kind(), klog::ErrorKind::CorruptState);
+    assert!(refused.message().contains("an incomplete copy: orders-0"));
+    let append = "append d samples-0 --template=%v";
+    site.feed(append, "v\n", 1, "an incomplete copy: orders-0");
+    site.run("cat d samples-0", "");
     site.feed(
         "status d --json",
         "",
         0,
         r#""attention":["the directory is an incomplete copy"#,
     );
+    fs::remove_file(site.path("d/klog.incomplete")).unwrap();
+    site.feed(append, "v\n", 0, "");
 }

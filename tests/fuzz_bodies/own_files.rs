@@ -252,19 +252,16 @@ pub(super) fn incomplete_copy(data: &[u8]) {
     let flags = choices.u8();
     let disk = SimFs::new();
     put_segment(&disk, LOG_DIR, 0);
-    put(
-        &disk,
-        &format!("{DIR}/klog.incomplete"),
-        &content_of(flags, choices.0),
-    );
+    let path = format!("{DIR}/klog.incomplete");
+    put(&disk, &path, &content_of(flags, choices.0));
     let says_so = |text: &str| text.contains("incomplete copy");
     let verdict = klog::unstable::inspect::Selection::in_dir(DIR.as_ref(), None)
         .verify(&disk)
         .unwrap();
     assert!(verdict.flaws.iter().any(|flaw| says_so(&flaw.what)));
-    let manager = open(&disk);
-    assert!(manager.report().iter().any(|found| says_so(&found.text)));
-    assert_eq!(log_of(&manager).end_offset(), Offset(RECORDS));
+    assert!(says_so(try_open(&disk, &[DIR]).unwrap_err().message()));
+    disk.remove_file(path.as_ref()).unwrap();
+    assert_eq!(log_of(&open(&disk)).end_offset(), Offset(RECORDS));
 }
 
 pub(super) fn incomplete_seeds() -> Vec<Vec<u8>> {

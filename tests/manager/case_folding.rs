@@ -135,5 +135,7 @@ fn a_copy_reports_the_second_of_two_colliding_topics() {
     assert_eq!(copied.len(), 1);
     let errors: Vec<_> = findings.iter().filter_map(|f| f.status).collect();
     assert_eq!(errors, [ErrorKind::InvalidTopic]);
+    // The operator accepts the copy without it.
+    fs.remove_file(Path::new("/apfs/klog.incomplete")).unwrap();
     assert_intact(&open(&fs, &["/apfs"]), "Orders");
 }

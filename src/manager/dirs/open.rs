@@ -111,6 +111,14 @@ pub(in crate::manager) fn open_dirs(
             Err(e) => dir.fail(e, report),
         }
     }
+    if options.access == Access::Own && !options.config.broker.rules.leaves_upkeep_to_owner {
+        for dir in dirs.iter().filter(|dir| dir.is_online()) {
+            match check_copy(fs, &dir.path) {
+                Err(e) if e.is_io() => dir.fail(e, report),
+                checked => checked?,
+            }
+        }
+    }
     for dir in dirs.iter_mut().filter(|dir| dir.is_online()) {
         match read_meta(fs, &dir.path) {
             Ok(meta) => *dir.meta.get_mut() = meta,
@@ -356,6 +364,19 @@ pub(crate) fn check_restored(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
         Ok(_) => Err(unfinished_restore(dir)),
         Err(_) => Ok(()),
     }
+}
+
+/// Fails if `dir` is a copy that must not get an owner. In an unfinished one, the owner would reuse the offsets of the missing records.
+fn check_copy(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+    let mut unfinished = read_incomplete(fs, dir)?;
+    // A lost log fails alone, and `klog pull` owns the store that it restores.
+    unfinished.take_lost();
+    unfinished.remove(incomplete::RESTORE);
+    if !unfinished.is_empty() {
+        let text = format!("cannot open {}: {unfinished}", dir.display());
+        return Err(Error::new(ErrorKind::CorruptState, text).in_file(dir));
+    }
+    Ok(())
 }
 
 fn unfinished_restore(dir: &Path) -> Error {

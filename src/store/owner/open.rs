@@ -169,7 +169,7 @@ impl Engine {
         })
     }
 
-    /// The store opens all the same, because an application may be able to do without that data.
+    /// The store opens without a lost log, because an application may be able to do without it. A reader also opens an unfinished copy.
     fn warn_of_missing_data(&self) {
         let context = &self.context;
         if let Some(text) = describe_incomplete(context.fs(), context.dir()) {

@@ -310,6 +310,10 @@ fn a_copy_and_a_restore_of_a_loss_give_out_no_offset_again() {
         shell.run("klog backup data -o a.tar # exits with 1");
         shell.run("klog restore a.tar.damaged restored # exits with 1");
         let expected = next_offset("healthy");
+        if loss == "rm -r data/orders-0" {
+            fails(&shell, "klog recover copy", 1, "incomplete copy: orders-0");
+            shell.run("rm copy/klog.incomplete");
+        }
         for dir in ["copy", "restored"] {
             fails(
                 &shell,

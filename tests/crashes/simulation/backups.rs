@@ -340,11 +340,11 @@ impl World {
         self.machine.disk.stat(&path).is_ok()
     }
 
-    /// Whether the backup's load report says that it is incomplete, and names a log.
-    fn is_unfinished(manager: &Manager, log: usize) -> bool {
-        let name = partition(log).to_string();
-        let says = |text: &str| text.contains("incomplete copy") && text.contains(&name);
-        manager.report().iter().any(|finding| says(&finding.text))
+    /// Whether the backup says that it is incomplete, and names a log.
+    fn is_unfinished(&self, log: usize) -> bool {
+        let path = Path::new(VOLUMES[BACKUP]).join(INCOMPLETE);
+        let content = klog::unstable::io::read_file(&self.machine.disk, &path).unwrap();
+        String::from_utf8_lossy(&content.unwrap_or_default()).contains(&partition(log).to_string())
     }
 
     /// Starts over with an empty backup.
@@ -355,6 +355,8 @@ impl World {
 
     /// Opens a copy of the backup, so that the checks do not change it.
     fn open_backup(&self, disk: SimFs) -> Checked<Manager> {
+        // The operator accepts what the backup has.
+        let _ = disk.remove_file(&Path::new(VOLUMES[BACKUP]).join(INCOMPLETE));
         let mut options = self.options(Arc::new(disk), &VOLUMES[BACKUP..], Access::Own);
         let mut config = klog::ConfigSet::broker();
         config.set(KEEPS_PRODUCERS.0, KEEPS_PRODUCERS.1).unwrap();
@@ -400,8 +402,7 @@ impl World {
             .iter()
             .any(|run| run.overwrites && run.findings.is_none());
         for (log, versions) in versions.iter().enumerate() {
-            if was_overwriting && self.backups.has(Some(log)) && Self::is_unfinished(&manager, log)
-            {
+            if was_overwriting && self.backups.has(Some(log)) && self.is_unfinished(log) {
                 self.clear_backup();
                 break;
             }

@@ -38,8 +38,10 @@ fn restored(disk: &SimFs) -> Option<usize> {
     disk.set_capacity(u64::MAX);
     disk.rename("/d".as_ref(), "/lost".as_ref()).unwrap();
     disk.rename("/copy".as_ref(), "/d".as_ref()).unwrap();
-    let manager = open(&disk);
-    (!reports(&manager, "incomplete copy")).then(|| processed(&manager))
+    match open_with(&disk, Access::Own, &[]) {
+        Err(e) if e.message().contains("incomplete copy") => None,
+        opened => Some(processed(&opened.unwrap())),
+    }
 }
 
 #[test]

@@ -26,6 +26,10 @@ const MANIFEST: &str = "09223372036854775807.timeindex.deleted";
 use crate::support::engine::{NOW, append, append_in_epoch, fill, log, rec, scan, t0, v2};
 
 fn open(disk: &SimFs, dirs: &[&str]) -> Manager {
+    try_open(disk, dirs).unwrap()
+}
+
+fn try_open(disk: &SimFs, dirs: &[&str]) -> klog::Result<Manager> {
     let mut config = ConfigSet::broker();
     config
         .set_topic("t", "internal.segment.bytes", "300")
@@ -36,7 +40,7 @@ fn open(disk: &SimFs, dirs: &[&str]) -> Manager {
         .unwrap();
     let mut options = ManagerOptions::new(paths(dirs), Arc::new(config.resolve().unwrap()));
     (options.fs, options.missing_dir) = (Arc::new(disk.clone()), MissingDir::Create);
-    Manager::open(options).unwrap()
+    Manager::open(options)
 }
 
 fn paths(dirs: &[&str]) -> Vec<PathBuf> {
@@ -364,14 +368,8 @@ fn an_unfinished_first_backup_says_so_until_it_is_repeated() {
     assert!(!is_complete(&restore()));
     for dir in ["/backup", "/restored"] {
         assert!(damage(&disk, dir)[0].contains("incomplete copy"));
-        let manager = open(&disk, &[dir]);
-        assert!(
-            manager
-                .report()
-                .iter()
-                .any(|found| found.text.contains("incomplete copy"))
-        );
-        manager.close().unwrap();
+        let refused = try_open(&disk, &[dir]).unwrap_err();
+        assert!(refused.message().contains("incomplete copy"), "{refused}");
     }
     back_up(disk.clone(), &["/a"]);
     assert!(is_complete(&restore()));
