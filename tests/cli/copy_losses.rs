@@ -170,6 +170,26 @@ fn an_update_writes_to_no_file_of_a_hard_linked_generation() {
 }
 
 #[test]
+fn a_hard_linked_generation_has_no_owner() {
+    let site = backed_up();
+    transfer(&site, "b", "monday", |from, to| {
+        fs::hard_link(from, to).unwrap();
+    });
+    for dir in ["monday", "b"] {
+        let refused = Store::open(site.path(dir)).unwrap_err();
+        assert!(refused.message().contains("`klog copy`"), "{refused}");
+        let append = format!("append {dir} jobs-0 --template=%v");
+        site.feed(&append, "v\n", 1, "another hard link");
+        assert_eq!(count(&site, dir, "jobs"), 3);
+    }
+    site.run("verify b", "");
+    site.run("copy monday r", "");
+    site.feed("append r jobs-0 --template=%v", "v\n", 0, "");
+    fs::remove_dir_all(site.path("monday")).unwrap();
+    site.feed("append b jobs-0 --template=%v", "v\n", 0, "");
+}
+
+#[test]
 fn a_shortened_segment_is_not_taken_for_compaction() {
     let site = backed_up();
     let fill = |keys: std::ops::Range<u32>| {
