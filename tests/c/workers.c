@@ -98,6 +98,23 @@ static void handle_on_another_thread(void) {
     check_job(&jobs[0]);
 }
 
+/* The jobs exceed the 256 MiB that a subscription keeps of those whose time limit has passed. */
+static void hold_many_large_jobs(void) {
+    static klog_message jobs[320];
+    for (int offset = 0; offset < 320; offset++) {
+        send_job(offset, LARGE_BYTES);
+    }
+    MUST(subscribe(3600000, &subscription));
+    for (int at = 0; at < 320; at++) {
+        MUST(klog_subscription_receive(subscription, NULL, &jobs[at], 1, NULL, NULL));
+    }
+    for (int at = 0; at < 320; at++) {
+        check_job(&jobs[at]);
+    }
+    klog_subscription_close(subscription);
+    MUST(klog_store_close(store, NULL));
+}
+
 static long peak_mib(void) {
     struct rusage usage;
     CHECK(getrusage(RUSAGE_SELF, &usage) == 0);
@@ -269,6 +286,8 @@ int main(int argc, char **argv) {
     open_store(&store);
     if (strcmp(argv[1], "lifetime") == 0) {
         handle_on_another_thread();
+    } else if (strcmp(argv[1], "held") == 0) {
+        hold_many_large_jobs();
     } else if (strcmp(argv[1], "memory") == 0) {
         bound_the_memory();
     } else if (strcmp(argv[1], "fork") == 0) {

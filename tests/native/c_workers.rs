@@ -21,6 +21,11 @@ fn a_workers_record_is_valid_on_any_thread_until_it_is_answered() {
 }
 
 #[test]
+fn held_records_stay_valid_whatever_their_size() {
+    run_case("held", &[]);
+}
+
+#[test]
 fn answered_records_are_freed_and_unanswered_ones_are_bounded() {
     run_case("memory", &[]);
 }

@@ -122,8 +122,8 @@ fn with_subscription<T>(
 /// The pointers are valid until this thread's next klog_subscription_receive returns, or the thread ends. Those of a
 /// worker also stay valid, for any thread, until the record is answered or klog_subscription_close is called. An answer is
 /// an acknowledgement, a nack that ends this record's attempt, or the commit of a transaction that acknowledges it. One that
-/// returns KLOG_ERR_NOT_HELD counts too, except for a commit with several acknowledgements. A subscription keeps at most
-/// 256 MiB of unanswered records in this way, and then drops the oldest.
+/// returns KLOG_ERR_NOT_HELD counts too, except for a commit with several acknowledgements. Beyond 256 MiB of
+/// unanswered records, a subscription drops those that it has kept for longer than its time limit.
 ///
 /// Returns KLOG_ERR_TIMED_OUT without a record, and KLOG_ERR_END with KLOG_SUBSCRIBE_STOP_AT_END. count may be omitted if
 /// max is 1.

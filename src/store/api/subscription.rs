@@ -467,7 +467,7 @@ impl Subscription {
                 ..State::default()
             }),
             view: Mutex::default(),
-            unanswered: Unanswered::default(),
+            unanswered: Unanswered::new(policy.and_then(|policy| policy.time_limit)),
             receivers: WaitLine::default(),
             exchanges: Exchanges::default(),
         });
@@ -488,17 +488,7 @@ impl Subscription {
 
     /// Keeps the `memory` of a worker's record until the record is answered, or this subscription is dropped.
     pub(crate) fn keep_until_answered(&self, token: Token, bytes: usize, memory: Memory) {
-        let dropped = self.member.unanswered.keep(token, bytes, memory);
-        let holdings = self.member.holdings.as_ref();
-        if holdings.is_some_and(|held| dropped.iter().any(|token| held.should_be_held(*token))) {
-            let text = format!(
-                "a worker of topic {} has more than {} MiB of unanswered records, so the pointers of the oldest may be invalid; copy \
-                 them, or use klog_subscription_receive_packed",
-                self.member.reader.topic,
-                Unanswered::BYTES_MAX >> 20
-            );
-            self.store.node().inbox.warn_throttled("unanswered", &text);
-        }
+        self.member.unanswered.keep(token, bytes, memory);
     }
 
     /// Waits for the next record. Fails with TIMED_OUT without one, and with END if it stops at the end.

@@ -6,15 +6,20 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::Duration;
 
+use crate::io::Stopwatch;
 use crate::io::sync::Mutex;
 use crate::store::Token;
 
 /// What the pointers of one record refer to.
 pub(crate) type Memory = Arc<dyn Debug + Send + Sync>;
 
-#[derive(Debug, Default)]
-pub(super) struct Unanswered(Mutex<State>);
+#[derive(Debug)]
+pub(super) struct Unanswered {
+    state: Mutex<State>,
+    time_limit: Option<Duration>,
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -42,37 +47,46 @@ impl Attempt {
 
 #[derive(Clone, Debug)]
 struct Kept {
-    token: Token,
+    since: Stopwatch,
     bytes: usize,
     memory: Memory,
 }
 
 impl Unanswered {
-    /// A worker may leave its records to their time limit, and never answer them. The oldest are the first whose limit has passed.
-    pub(super) const BYTES_MAX: usize = 256 << 20;
+    /// A worker may leave its records to their time limit, and never answer them. Beyond this size, those are dropped.
+    const BYTES_MAX: usize = 256 << 20;
 
-    /// Returns the tokens of the older records that it has dropped for this one.
-    pub(super) fn keep(&self, token: Token, bytes: usize, memory: Memory) -> Vec<Token> {
-        let (state, mut dropped) = (&mut *self.0.lock(), Vec::new());
+    pub(super) fn new(time_limit: Option<Duration>) -> Self {
+        Self {
+            state: Mutex::default(),
+            time_limit,
+        }
+    }
+
+    pub(super) fn keep(&self, token: Token, bytes: usize, memory: Memory) {
+        let state = &mut *self.state.lock();
+        let has_timed_out = |kept: &Kept| {
+            self.time_limit
+                .is_some_and(|limit| kept.since.elapsed() >= limit)
+        };
         while state.bytes + bytes > Self::BYTES_MAX
-            && let Some((_, oldest)) = state.records.pop_first()
+            && let Some(oldest) = state.records.first_entry()
+            && has_timed_out(oldest.get())
         {
-            state.bytes -= oldest.bytes;
-            dropped.push(oldest.token);
+            state.bytes -= oldest.remove().bytes;
         }
         let kept = Kept {
-            token,
+            since: Stopwatch::start(),
             bytes,
             memory,
         };
         let replaced = state.records.insert(Attempt::of(token), kept);
         state.bytes = state.bytes + bytes - replaced.map_or(0, |kept| kept.bytes);
-        dropped
     }
 
     /// Keeps a record although `answer` releases it.
     pub(super) fn sparing<T>(&self, token: Token, answer: impl FnOnce() -> T) -> T {
-        let kept = self.0.lock().records.get(&Attempt::of(token)).cloned();
+        let kept = self.state.lock().records.get(&Attempt::of(token)).cloned();
         let outcome = answer();
         if let Some(kept) = kept {
             self.keep(token, kept.bytes, kept.memory);
@@ -81,7 +95,7 @@ impl Unanswered {
     }
 
     pub(super) fn release(&self, token: Token) {
-        let state = &mut *self.0.lock();
+        let state = &mut *self.state.lock();
         let released = state.records.remove(&Attempt::of(token));
         state.bytes -= released.map_or(0, |kept| kept.bytes);
     }
