@@ -96,7 +96,9 @@ fn a_colliding_name_holds_up_no_state() {
     assert_eq!(said.matches("collides").count(), 1, "{said}");
     assert!(!said.contains("without consistent states"), "{said}");
     let listed = |dir, name| jobs(&open(&site, dir).named(name), Some("clash"), None).join(" ");
-    site.expect(&format!("pull e {cluster} --groups"), 0, "a topic clash_a,");
+    let pull = format!("pull e {cluster} --groups");
+    site.expect(&pull, 1, "a topic clash_a,");
+    site.expect(&format!("{pull} --skip-gaps"), 0, "a topic clash_a,");
     assert_eq!(listed("e", "clash.a"), listed("moved", "clash.a"));
 
     site.run(&format!("{push} --rename clash_a=clash-b"));

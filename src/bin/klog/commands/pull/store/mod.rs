@@ -310,7 +310,7 @@ impl Puller<'_> {
         if self.args.skip_gaps {
             return Ok(());
         }
-        report::check_timers(state)?;
+        report::check_refused(state, &self.args.topics)?;
         let is_resumed = destination.is_unfinished()?;
         for plan in plans {
             report::check_lost_jobs(plan)?;

@@ -21,13 +21,33 @@ pub(super) fn check_lost_jobs(plan: &LogPlan<'_>) -> Result<()> {
     })
 }
 
-/// Fails if the restored store would lack its timers.
-pub(super) fn check_timers(state: &State) -> Result<()> {
-    if !state.lacks_timers {
+/// Fails if the restored store would lack its timers or a topic. `named` has the topics to restore, or none for all.
+pub(super) fn check_refused(state: &State, named: &[String]) -> Result<()> {
+    let refused = describe_refused(state, named);
+    if refused.is_empty() {
         return Ok(());
     }
-    let text = "the store had timers, but the cluster has refused them; --skip-gaps restores the store without them";
+    let text = format!(
+        "{}; --skip-gaps restores the rest of the store",
+        refused.join("; ")
+    );
     Err(Error::new(ErrorKind::OffsetOutOfRange, text))
+}
+
+fn describe_refused(state: &State, named: &[String]) -> Vec<String> {
+    let mut texts = Vec::new();
+    if state.lacks_timers {
+        texts.push("the store had timers, but the cluster has refused them".to_owned());
+    }
+    for topic in &state.lacks_topics {
+        let mut restored = state.logs.keys();
+        if named.is_empty() || restored.any(|log| *log.topic == *home_topic(topic)) {
+            texts.push(format!(
+                "the store had a topic {topic}, but the cluster has refused its name"
+            ));
+        }
+    }
+    texts
 }
 
 fn describe_lost_jobs(plan: &LogPlan<'_>) -> Option<String> {
@@ -84,16 +104,8 @@ pub(super) fn print(
     for plan in plans {
         warn_of_log(plan);
     }
-    if state.lacks_timers {
-        eprintln!("klog: warning: the store had timers, but the cluster has refused them");
-    }
-    for topic in &state.lacks_topics {
-        let mut restored = state.logs.keys();
-        if args.topics.is_empty() || restored.any(|log| *log.topic == *home_topic(topic)) {
-            eprintln!(
-                "klog: warning: the store had a topic {topic}, but the cluster has refused its name"
-            );
-        }
+    for text in describe_refused(state, &args.topics) {
+        eprintln!("klog: warning: {text}");
     }
     if args.topics.is_empty() {
         let restored: BTreeSet<_> = state.logs.keys().map(ToString::to_string).collect();
