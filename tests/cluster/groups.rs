@@ -49,8 +49,8 @@ fn a_second_source_does_not_move_a_group_past_the_first_source() {
     site.expect_no_warning("push d -b --create --groups");
     site.expect("push e -b --groups", 0, "group old stays at offset 1 ");
     commit(&site, "e", "joint-0", &[("new", 2)]);
-    site.expect("push e -b --groups", 0, "group new does not read their");
+    site.expect("push e -b --groups", 0, "group new starts at offset 0 ");
     site.assert_committed("joint-0", "a b c x y z");
     let resume = |group| site.consume(&format!("joint-0 read_committed {group} resume"));
-    assert_eq!(["old", "new"].map(resume), ["b c x y z", "z"]);
+    assert_eq!(["old", "new"].map(resume), ["b c x y z", "a b c x y z"]);
 }

@@ -60,7 +60,7 @@ fn push_then_pull_over_sasl_ssl_gives_the_same_records() {
 }
 
 #[test]
-fn sources_share_a_topic_and_groups_resume_at_the_right_record() {
+fn sources_share_a_topic_and_groups_skip_no_record() {
     let site = Site::new();
     site.append("other", "shops-0", "x y");
     site.run("push other -b --create");
@@ -85,16 +85,24 @@ fn sources_share_a_topic_and_groups_resume_at_the_right_record() {
         site.run("push moved -b --rename shop=shops --status")
             == "status shop-0 next=2 end=5 unsent=3\n"
     });
-    site.expect(
-        "push moved -b --rename shop=shops --groups",
-        0,
-        "pushed shop-0 records=3 next=5",
+    let output = site.output("push moved -b --rename shop=shops --groups");
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(
+        output.status.success() && said.contains("pushed shop-0 records=3 next=5"),
+        "{said}"
     );
+    // Markers take the offsets 2 and 5.
+    for (group, offset) in [("early", 3), ("middle", 7), ("late", 9)] {
+        let text = format!(
+            "group {group} starts at offset 0 of shops-0, although its position in this source is offset {offset}."
+        );
+        assert!(said.contains(&text), "{said}");
+    }
     site.assert_committed("shops-0", "x y a same same same b");
     let resume = |group| site.consume(&format!("shops-0 read_committed {group} resume"));
     assert_eq!(
         ["early", "middle", "late"].map(resume),
-        ["a same same same b", "same b", ""]
+        ["x y a same same same b"; 3]
     );
     site.run("push moved -b --rename shop=shops --groups");
     assert_eq!(resume("early"), "", "a group was moved back");

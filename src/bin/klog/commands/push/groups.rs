@@ -167,7 +167,8 @@ fn first_unread(
 
 /// Commits `offset`, unless the group has already read further in the cluster. Returns its position there.
 ///
-/// In a shared topic a position is not advanced either, because it may be that of another source's unread records.
+/// In a shared topic a position is not advanced either, because it may be that of another source's unread records. For the same
+/// reason, a group without one starts at the beginning.
 pub(super) fn commit(
     client: &Client,
     group: &str,
@@ -210,14 +211,20 @@ pub(super) fn commit(
             return Ok(current);
         }
     }
+    let first = if is_shared {
+        client.range(target)?.0
+    } else {
+        offset
+    };
+    let list = offset_list(&[(target, Remote::Offset(first))])?;
     client
         .consumer
         .commit(&list, CommitMode::Sync)
         .map_err(fault)?;
-    if is_shared {
+    if first != offset {
         warn(&format!(
-            "does not read their records before offset {offset} of {target}"
+            "starts at offset {first} of {target}, although its position in this source is offset {offset}"
         ));
     }
-    Ok(offset)
+    Ok(first)
 }
