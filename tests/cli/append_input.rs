@@ -57,7 +57,6 @@ fn headers_keep_their_order_and_repetitions_in_every_form() {
 
 #[test]
 fn only_a_deliberate_tombstone_becomes_one() {
-    assert_stored(JSON, r#"{"key":"k"}"#, "k|\\N|\n", "stored as a tombstone");
     for line in [
         r#"{"key":"k","value":null}"#,
         r#"{"key":"k","payload":null}"#,
@@ -67,6 +66,8 @@ fn only_a_deliberate_tombstone_becomes_one() {
     for (line, cause) in [
         (r#"{"id":1,"state":"paid"}"#, "--template %V"),
         ("{}", "--template %V"),
+        (r#"{"key":"k"}"#, r#""value":null"#),
+        (r#"{"value":"v","id":1}"#, r#"unknown field "id""#),
         (r#"{"key":"k","vaule":"v"}"#, r#"mean "value""#),
         (r#"{"key":"k","VALUE":"v"}"#, r#"mean "value""#),
         (r#"{"key":"k","val":"v"}"#, r#""val""#),
@@ -82,12 +83,6 @@ fn only_a_deliberate_tombstone_becomes_one() {
     ] {
         assert_refused(JSON, line, cause);
     }
-    assert_stored(
-        JSON,
-        r#"{"value":"v","id":1}"#,
-        "\\N|v|\n",
-        "\"id\" is not stored",
-    );
     assert_stored(
         JSON,
         r#"{"value":"v","ts":1767000000}"#,

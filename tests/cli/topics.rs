@@ -60,7 +60,7 @@ fn append_refuses_a_topic_whose_last_partition_is_elsewhere() {
 }
 
 #[test]
-fn append_names_the_rejected_line_and_warns_of_an_implicit_tombstone() {
+fn append_names_the_rejected_line_and_refuses_an_implicit_tombstone() {
     let shell = Shell::on("klog-0.1.0");
     let append = "klog append data t-0 --create --format json --config cleanup.policy=compact";
     let lines =
@@ -70,8 +70,9 @@ fn append_names_the_rejected_line_and_warns_of_an_implicit_tombstone() {
         &format!("{lines}; {append} < in # exits with 1"),
         "line 901 of standard input",
     );
+    let implicit = format!(r#"echo '{{"key":"k"}}' | {append} # exits with 1"#);
+    assert_prints(&shell, &implicit, "tombstone");
     let said = |line| shell.run(&format!("echo '{line}' | {append} 2>&1 >/dev/null"));
-    assert!(said(r#"{"key":"k"}"#).contains("tombstone"));
     assert_eq!(said(r#"{"key":"k","value":null}"#), "");
 }
 

@@ -1,7 +1,5 @@
 //! Reads a record from the JSON of `klog cat` or `kcat -J`.
 
-use std::collections::BTreeSet;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use klog::unstable::format::codec::Codec;
@@ -10,7 +8,6 @@ use klog::{Error, LeaderEpoch, Result};
 use super::Incoming;
 use super::escape::OwnHeaders;
 use super::json_tree::{self, Node};
-use crate::output::terminal::warn_once;
 
 const CONTENT: [&str; 7] = [
     "key",
@@ -38,7 +35,7 @@ const METADATA: [&str; 13] = [
 ];
 const VERBATIM: &str = "to store each line as a value, use --template %V";
 
-pub(super) fn read(line: &[u8], number: u64) -> Result<Incoming> {
+pub(super) fn read(line: &[u8]) -> Result<Incoming> {
     // kcat copies binary data into its strings. Reading each byte as one character preserves it.
     let text = std::str::from_utf8(line);
     let parsed = match text {
@@ -56,6 +53,11 @@ pub(super) fn read(line: &[u8], number: u64) -> Result<Incoming> {
         return Err(not_utf8());
     }
     object.check_names()?;
+    if !(object.has("value") || object.has("value_base64") || object.has("payload")) {
+        return Err(Error::invalid_argument(format!(
+            "the object has no \"value\"; for a tombstone, write \"value\":null; {VERBATIM}"
+        )));
+    }
     let codec = object.text(&["codec"])?.map(|name| {
         let found = (0..8)
             .filter_map(Codec::from_id)
@@ -64,7 +66,7 @@ pub(super) fn read(line: &[u8], number: u64) -> Result<Incoming> {
     });
     let epoch = object.number(&["leader_epoch"])?.unwrap_or(-1);
     let timestamp_type = object.one_of(&["timestamp_type", "tstype"])?;
-    let record = Incoming {
+    Ok(Incoming {
         offset: object.number(&["offset"])?,
         timestamp: object.number(&[object.preferring("timestamp", "ts")])?,
         is_append_time: matches!(timestamp_type, Some((_, Node::Text(name))) if name == "append" || name == "logappend"),
@@ -75,17 +77,7 @@ pub(super) fn read(line: &[u8], number: u64) -> Result<Incoming> {
         leader_epoch: LeaderEpoch(
             i32::try_from(epoch).map_err(|_| wrong("leader_epoch", "a 32-bit integer"))?,
         ),
-    };
-    if !object.has_value() {
-        warn_once(
-            "no value",
-            format_args!(
-                "line {number} has no \"value\" and is stored as a tombstone, which deletes its key in a compacted topic; \
-                 write \"value\":null if that is meant"
-            ),
-        );
-    }
-    Ok(record)
+    })
 }
 
 /// The fields of a record or of a header.
@@ -101,50 +93,27 @@ impl<'a> Object<'a> {
         self.fields.iter().any(|(known, _)| known == name)
     }
 
-    fn has_value(self) -> bool {
-        self.has("value") || self.has("value_base64") || self.has("payload")
-    }
-
     fn preferring(self, name: &'a str, alias: &'a str) -> &'a str {
         if self.has(name) { name } else { alias }
     }
 
-    /// Rejects an unknown field that may have been meant as content, and warns about any other.
+    /// Rejects an unknown field, which would not be stored.
     fn check_names(self) -> Result<()> {
-        let refuse = |why: String| Err(Error::invalid_argument(format!("{why}; {VERBATIM}")));
         let is_known = |name: &&str| CONTENT.contains(name) || METADATA.contains(name);
-        let names = self.fields.iter().map(|(name, _)| name.as_str());
-        let has_value = self.has_value();
-        let mut absent = None;
-        let mut seen = BTreeSet::new();
-        for name in names.filter(|name| !is_known(name) && seen.insert(*name)) {
-            let absent = absent
-                .get_or_insert_with(|| CONTENT.map(|known| (!self.has(known)).then_some(known)));
-            let lower = name.to_lowercase();
-            let chars = lower.chars().count();
-            let is_meant = |known: &&&str| {
-                chars.abs_diff(known.len()) <= 1 && strsim::osa_distance(&lower, known) <= 1
-            };
-            if let Some(meant) = absent.iter().flatten().find(is_meant) {
-                return refuse(format!("unknown field {name:?} (did you mean {meant:?}?)"));
+        let mut names = self.fields.iter().map(|(name, _)| name.as_str());
+        let Some(name) = names.find(|name| !is_known(name)) else {
+            return Ok(());
+        };
+        let lower = name.to_lowercase();
+        let is_meant = |known: &&str| !self.has(known) && strsim::osa_distance(&lower, known) <= 1;
+        let why = match CONTENT.into_iter().find(is_meant) {
+            Some(meant) => format!("unknown field {name:?} (did you mean {meant:?}?)"),
+            None if name == "payload_error" || name == "key_error" => {
+                format!("kcat could not decode this record ({name})")
             }
-            if !has_value {
-                return refuse(format!(
-                    "the object has the unknown field {name:?} and no \"value\""
-                ));
-            }
-            if name == "payload_error" || name == "key_error" {
-                return refuse(format!("kcat could not decode this record ({name})"));
-            }
-            warn_once(
-                name,
-                format_args!("the field {name:?} is not stored; {VERBATIM}"),
-            );
-        }
-        if self.fields.is_empty() {
-            return refuse("the object has neither \"key\" nor \"value\"".to_owned());
-        }
-        Ok(())
+            None => format!("unknown field {name:?}; remove it"),
+        };
+        Err(Error::invalid_argument(format!("{why}; {VERBATIM}")))
     }
 
     /// The one field of these names that is not null. Synonyms may repeat its value.

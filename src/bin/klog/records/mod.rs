@@ -119,7 +119,7 @@ impl Format {
         let line = lines::content(line, number, template)?;
         let record = match self {
             Self::Text => text::read(line),
-            Self::Json => json_input::read(line, number),
+            Self::Json => json_input::read(line),
             Self::Template(template) => template.read(line),
             Self::Raw => Err(Error::invalid_argument("raw batches are not line-based")),
         };
