@@ -60,6 +60,12 @@ impl Manager {
         self.registry.clone()
     }
 
+    /// Fails unless the manager has loaded all partitions of a topic.
+    pub(crate) fn check_has_whole_topic(&self, topic: &str) -> Result<()> {
+        let local = self.registry.partitions(topic)?.len();
+        self.topics.broker_topic(topic).check_is_local(topic, local)
+    }
+
     /// Whether a log is one of this manager's.
     pub(crate) fn serves(&self, log: &Arc<Log>) -> bool {
         contains(&self.registry.read(), log)

@@ -41,7 +41,7 @@ impl Log {
 
 impl Manager {
     /// Reads all partitions of a topic, and returns a table of their keys. The table includes partitions that are created later.
-    /// Fails if the topic has no partition, if one could not be loaded, or if a log directory is offline.
+    /// Fails if the topic has no partition, if one could not be loaded or is on another broker, or if a log directory is offline.
     pub fn table(&self, topic: &str, options: &TableOptions<'_>) -> Result<Table> {
         check_topic(topic)?;
         if let Some((failure, path)) = self
@@ -55,6 +55,7 @@ impl Manager {
             );
             return Err(Error::new(ErrorKind::DirOffline, text).in_file(&path));
         }
+        self.check_has_whole_topic(topic)?;
         options.open(Source::Topic(self.catalog(), topic.to_owned()))
     }
 }

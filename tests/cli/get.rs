@@ -88,6 +88,18 @@ fn it_prints_the_last_committed_record_in_a_brokers_directory() {
 }
 
 #[test]
+fn a_key_is_not_absent_if_it_may_be_on_another_broker() {
+    let shell = Shell::on("configured-broker");
+    shell.run("echo k v | klog append data clicks-0 --template '%k %v'; rm -r data/clicks-2");
+    for task in ["other", "other --wait --timeout 1ms", "--count", "--all"] {
+        let line = format!("klog get data clicks {task} # exits with 1");
+        assert_prints(&shell, &line, "3 partitions in the cluster, not 2");
+    }
+    assert_eq!(shell.run("klog get data clicks k --template %v"), "v\n");
+    shell.run("klog get data clicks-0 other # exits with 3");
+}
+
+#[test]
 fn corruption_is_an_error_and_not_an_absent_key() {
     for segment in [
         "data/orders-0/00000000000000000012.log",

@@ -455,3 +455,14 @@ fn atomic_writes_conflict_only_on_a_shared_key() {
     let records = Offset((16 * 30 + replaced.len()).try_into().unwrap());
     assert_eq!((keys.end_offset(), audit.end_offset()), (records, records));
 }
+
+#[test]
+fn a_topic_with_partitions_on_other_brokers_has_no_table() {
+    let fixture = crate::support::fixture::extract("configured-broker");
+    let (home, options) = (Home::at(&fixture.dir), TableOptions::default());
+    home.follow().table("clicks", &options).unwrap();
+    std::fs::remove_dir_all(fixture.dir.join("clicks-2")).unwrap();
+    let manager = home.follow();
+    let refused = manager.table("clicks", &options).unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::InvalidPartitions, "{refused}");
+}

@@ -41,6 +41,23 @@ pub enum BrokerTopic {
     },
 }
 
+impl BrokerTopic {
+    /// Fails if the cluster gives `topic` more partitions than the `local` ones, so that a key may be on another broker.
+    pub fn check_is_local(&self, topic: &str, local: usize) -> Result<()> {
+        match *self {
+            Self::Known { partitions, .. }
+                if usize::try_from(partitions).is_ok_and(|all| all > local) =>
+            {
+                let text = format!(
+                    "topic {topic} has {partitions} partitions in the cluster, not {local}; name all log directories, or one partition"
+                );
+                Err(Error::new(ErrorKind::InvalidPartitions, text))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 /// The signs of a broker in a set of log directories, and its metadata.
 #[derive(Debug)]
 pub(crate) struct BrokerView {

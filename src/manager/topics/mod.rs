@@ -102,6 +102,10 @@ impl Topics {
         self.stored.lock().broker_offsets()
     }
 
+    pub(super) fn broker_topic(&self, topic: &str) -> BrokerTopic {
+        self.stored.lock().broker_topic(topic)
+    }
+
     /// Whether the partition belongs to a broker, whose intact metadata describes it.
     pub(super) fn is_brokers(&self, partition: &TopicPartition) -> bool {
         let topics = self.stored.lock();

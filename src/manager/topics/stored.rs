@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::broker::{BrokerOffsets, BrokerView};
+use super::broker::{BrokerOffsets, BrokerTopic, BrokerView};
 use crate::config::{
     LogConfig, LogFacts, Provenance, Purpose, Resolved, TopicOverrides, TopicSettings,
 };
@@ -188,6 +188,10 @@ impl StoredTopics {
 
     pub(super) fn broker_offsets(&self) -> Option<BrokerOffsets> {
         self.broker.offsets()
+    }
+
+    pub(super) fn broker_topic(&self, topic: &str) -> BrokerTopic {
+        self.broker.topic(topic)
     }
 
     pub(super) fn get_mut(&mut self, topic: &str) -> Option<&mut Topic> {

@@ -9,8 +9,9 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use klog::store::KeyRange;
+use klog::unstable::inspect::Selection;
 use klog::unstable::{KeyReader, expired_times, key_reader};
-use klog::{Deadline, Error, ErrorKind, Offset, Table, TableRecord, TopicPartition};
+use klog::{Deadline, Error, ErrorKind, Offset, Resolved, Table, TableRecord, TopicPartition};
 
 use crate::options::args::{FormatArgs, TopicArgs};
 use crate::options::{config_args, values};
@@ -276,11 +277,33 @@ fn print_records(
     Ok(ExitCode::SUCCESS)
 }
 
-fn describe(partitions: &[TopicPartition], name: &str) -> String {
-    match partitions {
+fn report_absent(args: &GetArgs, typed: &str, partitions: &[TopicPartition]) {
+    let searched = match partitions {
         [only] => only.to_string(),
-        all => format!("the {} local partitions of {name}", all.len()),
+        all => format!(
+            "the {} local partitions of {}",
+            all.len(),
+            args.log.name.text
+        ),
+    };
+    if args.from.is_some() || args.before.is_some() {
+        eprintln!("klog: the key {typed} has no record at those offsets of {searched}");
+    } else {
+        eprintln!("klog: the key {typed} is absent from {searched}");
     }
+}
+
+/// Fails if `name` is a topic of which other brokers have partitions.
+fn check_is_whole(
+    selection: &Selection,
+    config: &Resolved,
+    name: &select::Name,
+) -> klog::Result<()> {
+    if !name.is_topic(selection) {
+        return Ok(());
+    }
+    let topic = selection.broker_topic(&*memory::files(), config, &name.text);
+    topic.check_is_local(&name.text, selection.only.len())
 }
 
 fn get(args: &GetArgs) -> Exit {
@@ -301,6 +324,11 @@ fn get(args: &GetArgs) -> Exit {
     let config = config_args::resolve(&args.log.dir.config, selection.only.first())?;
     memory::allow_batches(args.max_batch_bytes);
     let (is_topic, partitions) = (name.is_topic(&selection), selection.only.clone());
+    // On a broker that has only some partitions, only a record that is found is a result.
+    let is_whole = check_is_whole(&selection, &config, name);
+    if args.waiting.wait || args.all || range.is_some() {
+        is_whole.clone()?;
+    }
     let mut opened = Followed::open(selection, None, &config, false)?;
     let all_logs: Vec<_> = opened.logs().cloned().collect();
     let logs = || all_logs.clone();
@@ -370,12 +398,8 @@ fn get(args: &GetArgs) -> Exit {
         (found, _) => found,
     };
     let Some(found) = found else {
-        let searched = describe(&partitions, &name.text);
-        if args.from.is_some() || args.before.is_some() {
-            eprintln!("klog: the key {typed} has no record at those offsets of {searched}");
-        } else {
-            eprintln!("klog: the key {typed} is absent from {searched}");
-        }
+        is_whole?;
+        report_absent(args, &typed, &partitions);
         return Ok(ExitCode::from(ABSENT));
     };
     if !args.history {
