@@ -83,12 +83,15 @@ fn only_a_deliberate_tombstone_becomes_one() {
     ] {
         assert_refused(JSON, line, cause);
     }
-    assert_stored(
-        JSON,
-        r#"{"value":"v","ts":1767000000}"#,
-        "\\N|v|\n",
-        "epoch seconds",
-    );
+}
+
+#[test]
+fn only_a_copied_record_may_have_a_timestamp_that_looks_like_seconds() {
+    assert_refused(JSON, r#"{"value":"v","ts":1767000000}"#, "epoch seconds");
+    assert_refused("--template=%T %v", "1767000000 v", "epoch seconds");
+    let copied = r#"{"offset":7,"value":"v","ts":1767000000}"#;
+    assert_stored(JSON, copied, "\\N|v|\n", "");
+    assert_stored("--format=text", "7\t1767000000\tk\tv", "k|v|\n", "");
 }
 
 #[test]

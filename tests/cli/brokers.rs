@@ -61,8 +61,14 @@ fn commands_take_a_topic_across_directories() {
                 "cat D ledger --from 2026-12-01 -n 1 --template '<%o>'",
                 "<50>",
             ),
-            ("cat D ledger --from @1796083200 -n 1", "epoch seconds"),
-            ("cat D ledger --from @20261201 -n 1", "write 2026-12-01"),
+            (
+                "cat D ledger --from @1796083200 -n 1 # exits with 2",
+                "epoch seconds",
+            ),
+            (
+                "cat D ledger --from @20261201 -n 1 # exits with 2",
+                "write 2026-12-01",
+            ),
             ("verify D clicks", "verified logs=3 "),
             ("ls D", "ledger-0 start=0 end=100 "),
             ("config D ledger", "\nretention.ms=-1 "),

@@ -153,9 +153,13 @@ pub(crate) fn parse_place(text: &str) -> Result<Place, String> {
         (_, Some(("-", digits))) if is_number(digits) => number(digits).map(Place::BeforeEnd),
         (_, Some(("+", digits))) if is_number(digits) => Err("an offset has no sign".to_owned()),
         _ if is_number(text) => number(text).map(Place::Offset),
-        _ => values::time(text)
-            .map(Place::Time)
-            .map_err(|e| format!("{e} after @; or an offset, start, end or -N")),
+        _ => values::time(text).map(Place::Time).map_err(|e| {
+            if text.starts_with('@') {
+                e
+            } else {
+                format!("{e} after @; or an offset, start, end or -N")
+            }
+        }),
     }
 }
 

@@ -6,7 +6,6 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use klog::{Clock, SystemClock};
 
-use crate::output::terminal::warn_once;
 use crate::output::units;
 
 /// Parses `90s`, `7d` or `1h 30m`.
@@ -35,8 +34,8 @@ pub(crate) fn size<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
 pub(crate) fn time(text: &str) -> Result<i64, String> {
     let text = text.strip_prefix('@').unwrap_or(text).trim();
     if let Ok(ms) = text.parse() {
-        warn_if_seconds(ms);
-        warn_if_date(ms);
+        check_not_seconds(ms)?;
+        check_not_date(ms)?;
         return Ok(ms);
     }
     relative_time(text).or_else(|| calendar_time(text)).ok_or_else(|| {
@@ -81,31 +80,27 @@ pub(crate) fn lookup_time(text: &str) -> Result<i64, String> {
     }
 }
 
-/// Warns about a timestamp in early 1970 that would be between 2001 and 2096 if it counted seconds.
-pub(crate) fn warn_if_seconds(ms: i64) {
+/// Refuses a timestamp in early 1970 that would be between 2001 and 2096 if it counted seconds.
+pub(crate) fn check_not_seconds(ms: i64) -> Result<(), String> {
     if (1_000_000_000..4_000_000_000).contains(&ms) {
         let (read, meant) = (units::date(ms), units::date(ms * 1000));
-        warn_once(
-            "epoch seconds",
-            format_args!(
-                "{ms} looks like epoch seconds but is read as milliseconds ({read}); for {meant}, write {ms}000"
-            ),
-        );
+        return Err(format!(
+            "{ms} looks like epoch seconds but would be read as milliseconds ({read}); for {meant}, write {ms}000"
+        ));
     }
+    Ok(())
 }
 
-/// Warns about a number such as 20250301. Released scripts may rely on its meaning as milliseconds, so that stays.
-fn warn_if_date(ms: i64) {
+/// Refuses a number such as 20250301.
+fn check_not_date(ms: i64) -> Result<(), String> {
     let date = format!("{}-{:02}-{:02}", ms / 10_000, ms / 100 % 100, ms % 100);
     if (19_700_101..21_000_000).contains(&ms) && date.parse::<jiff::civil::Date>().is_ok() {
         let read = units::date(ms);
-        warn_once(
-            "date without hyphens",
-            format_args!(
-                "{ms} looks like a date but is read as milliseconds since 1970 ({read}); for the date, write {date}"
-            ),
-        );
+        return Err(format!(
+            "{ms} looks like a date but would be read as milliseconds since 1970 ({read}); for the date, write {date}"
+        ));
     }
+    Ok(())
 }
 
 /// Splits `a=1,b=[x,y]` as `kafka-configs.sh` does. `b=x,y` remains one pair.

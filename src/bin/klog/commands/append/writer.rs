@@ -233,7 +233,14 @@ impl<'a> Writer<'a> {
             (_, false) => 0,
         };
         let timestamp = TimestampMs(record.timestamp.unwrap_or_else(|| SystemClock.now().0));
-        values::warn_if_seconds(timestamp.0);
+        // A record with an offset is copied from a log, which may have any timestamp.
+        if record.offset.is_none() {
+            values::check_not_seconds(timestamp.0).map_err(|why| {
+                at_line(Error::invalid_argument(format!(
+                    "{why}; to keep it, give the record an offset"
+                )))
+            })?;
+        }
         if let (true, Sink::Store(partition)) = (self.args.unique, &self.sink) {
             let checked = (record.key.as_deref()).map_or(Ok(()), |key| self.sink.check_key(key));
             match checked
