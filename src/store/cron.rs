@@ -11,6 +11,12 @@ struct Field {
     is_evenly_spaced: bool,
 }
 
+impl Field {
+    fn count(&self) -> u32 {
+        self.values.end() - self.values.start() + 1
+    }
+}
+
 const fn field(name: &'static str, values: RangeInclusive<u32>, is_evenly_spaced: bool) -> Field {
     Field {
         name,
@@ -66,32 +72,36 @@ pub(super) fn with_explicit_ranges(expression: String) -> String {
     fields.iter().map(rewrite).collect::<Vec<_>>().join(" ")
 }
 
-/// Says why a valid expression may not mean what its author intends.
-pub(super) fn doubt(expression: &str) -> Option<String> {
+/// Says why an expression is refused: a step exceeds its field, or another dialect matches other days.
+pub(super) fn ambiguity(expression: &str) -> Option<String> {
     let fields = fields_of(expression);
     let [.., (day, _), _, (weekday, _)] = fields[..] else {
         return None;
     };
     let has_seconds = fields.len() == FIELDS.len();
-    let mut entries = fields
-        .iter()
-        .flat_map(|(text, field)| text.split(',').map(move |entry| (entry, *field)));
-    entries
-        .find_map(|(entry, field)| doubt_about_step(entry, field))
+    find_step(expression, |_, field, step| step > field.count())
         .or_else(|| doubt_about_days(day, weekday, has_seconds).map(str::to_owned))
 }
 
-fn doubt_about_step(entry: &str, field: &Field) -> Option<String> {
-    let (start, step) = entry.split_once('/')?;
-    let step: u32 = step.parse().ok().filter(|step| *step > 0)?;
-    let count = field.values.end() - field.values.start() + 1;
-    let spans_field = start == "*" || step_from_value(entry).is_some();
-    let is_uneven = field.is_evenly_spaced && spans_field && !count.is_multiple_of(step);
-    (step > count || is_uneven).then(|| {
-        let name = field.name;
-        format!(
+/// Describes a step that does not divide its field. That only gets a warning, because it means the same in every dialect.
+pub(super) fn uneven_step(expression: &str) -> Option<String> {
+    find_step(expression, |entry, field, step| {
+        let spans_field = entry.starts_with("*/") || step_from_value(entry).is_some();
+        field.is_evenly_spaced && spans_field && !field.count().is_multiple_of(step)
+    })
+}
+
+/// Describes the first entry for which `is_wanted` accepts the entry, its field and its step.
+fn find_step(expression: &str, is_wanted: impl Fn(&str, &Field, u32) -> bool) -> Option<String> {
+    let fields = fields_of(expression).into_iter();
+    let mut entries =
+        fields.flat_map(|(text, field)| text.split(',').map(move |entry| (entry, field)));
+    entries.find_map(|(entry, field)| {
+        let step: u32 = entry.split_once('/')?.1.parse().ok().filter(|step| *step > 0)?;
+        let (name, count) = (field.name, field.count());
+        is_wanted(entry, field, step).then(|| format!(
             "{entry} does not mean every {step} {name}, because a step starts again after {count} {name}; use an interval for that"
-        )
+        ))
     })
 }
 
@@ -101,7 +111,7 @@ fn doubt_about_days(day: &str, weekday: &str, has_seconds: bool) -> Option<&'sta
     let weekdays = || weekday.split(',');
     if has_starred_step && !is_open(day) && !is_open(weekday) && !weekday.starts_with('+') {
         Some(
-            "it matches if the day or the weekday does, but in a crontab both must; write + before the weekday for that",
+            "it matches if the day or the weekday does, but in a crontab both must; write + before the weekday for both, or a range such as 1-31/2 for either",
         )
     } else if has_seconds
         && day == "?"
@@ -133,6 +143,10 @@ mod tests {
         for same in [" */5  1-9/2 * * *", "@daily", "5/15 *", "/5 * * * *"] {
             assert_eq!(with_explicit_ranges(same.into()), same);
         }
+    }
+
+    fn doubt(expression: &str) -> Option<String> {
+        ambiguity(expression).or_else(|| uneven_step(expression))
     }
 
     #[test]

@@ -239,7 +239,7 @@ fn a_schedule_fires_once_however_many_declare_it_and_once_after_downtime() {
 }
 
 #[test]
-fn a_doubtful_cron_expression_is_accepted_with_a_warning_in_the_callers_process() {
+fn an_uneven_cron_step_is_accepted_with_a_warning_in_the_callers_process() {
     let sim = Sim::new();
     let _owner = sim.start();
     let client = sim.start_with(recording());
@@ -254,15 +254,38 @@ fn a_doubtful_cron_expression_is_accepted_with_a_warning_in_the_callers_process(
     assert_eq!(job.schedule.as_deref(), Some("5-59/15 * * * * Asia/Tokyo"));
     assert!(warnings_about("Asia/Tokyo").is_empty());
 
-    set(&queue, "x", cron("*/90 * * * *"), Some("s"));
+    set(&queue, "x", cron("*/45 * * * *"), Some("s"));
     let [warning] = &warnings_about("Asia/Tokyo")[..] else {
         panic!("one warning is logged");
     };
-    let times = "Fri 2027-01-15 18:00:00, Fri 2027-01-15 19:00:00, Fri 2027-01-15 20:00:00";
+    let times = "Fri 2027-01-15 17:45:00, Fri 2027-01-15 18:00:00, Fri 2027-01-15 18:45:00";
     assert!(
-        warning.contains("every 90 minutes") && warning.ends_with(times),
+        warning.contains("every 45 minutes") && warning.ends_with(times),
         "{warning}"
     );
+}
+
+#[test]
+fn an_ambiguous_cron_expression_is_refused() {
+    let process = Sim::new().start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    for (ambiguous, clear) in [
+        ("*/90 * * * *", "0 * * * *"),
+        ("0 6 */2 * MON", "0 6 1-31/2 * MON"),
+        ("*/45 6 */2 * MON", "0,45 6 */2 * +MON"),
+        ("0 0 18 ? * 6L", "0 0 18 ? * FRIL"),
+        ("0 6 * * MON/2", "0 6 * * MON,WED,FRI"),
+    ] {
+        let send = |expression: &str| {
+            let when = When::Cron(expression.into(), "UTC".into());
+            queue.send_later(Message::unkeyed("x"), when, Some("s"), &soon())
+        };
+        assert_eq!(
+            send(ambiguous).unwrap_err().kind(),
+            ErrorKind::InvalidArgument
+        );
+        send(clear).unwrap();
+    }
 }
 
 #[test]

@@ -351,7 +351,11 @@ impl Transaction {
             When::After(delay) => When::After(rounded(delay)),
             When::Every(interval) => When::Every(rounded(interval)),
             When::Cron(expression, zone) => {
-                let doubt = cron::doubt(&expression);
+                if let Some(why) = cron::ambiguity(&expression) {
+                    let text = format!("ambiguous cron expression {expression:.80?}: {why}");
+                    return Err(Error::invalid_argument(text));
+                }
+                let doubt = cron::uneven_step(&expression);
                 let expression = cron::with_explicit_ranges(expression);
                 if let Some(doubt) = doubt {
                     self.warn_of_cron(&expression, &zone, &doubt);
