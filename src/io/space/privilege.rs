@@ -28,7 +28,7 @@ pub(crate) fn is_borrowing() -> bool {
     BORROWER.get().is_some()
 }
 
-pub(super) fn with_essential<T>(is_essential: bool, work: impl FnOnce() -> T) -> T {
+pub(crate) fn with_essential<T>(is_essential: bool, work: impl FnOnce() -> T) -> T {
     struct Restore(bool);
     impl Drop for Restore {
         fn drop(&mut self) {

@@ -16,7 +16,7 @@ use crate::format::checkpoint::{self, RECOVERY_POINT_FILE};
 use crate::format::manifest::{LostSegment, Manifest};
 use crate::format::meta_properties;
 use crate::format::names::{DirKind, FileState, SegmentFile, classify_dir};
-use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed};
+use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed, with_essential};
 use crate::log::manifest_file::{self, Evidence};
 use crate::log::verdict::{Damage, Policy, REMEDIES, Verdict};
 use crate::log::{FindingKind, Shutdown, read_writer_history};
@@ -85,7 +85,10 @@ pub(super) fn check_segments(
         if let Err(interrupt) = apply_verdict(source, damage, lost.offsets.start, &text) {
             if is_owner && evidence == Evidence::LeftoverIndexes {
                 // Store the losses in a manifest. The next startup follows no clean shutdown, so it would not trust the leftover indexes.
-                manifest_file::list_missing(fs, dir, &manifest.lost)?;
+                // On a full disk, the file takes its space from the reserve.
+                with_essential(true, || {
+                    manifest_file::list_missing(fs, dir, &manifest.lost)
+                })?;
             }
             return Err(interrupt);
         }

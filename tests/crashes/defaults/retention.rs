@@ -69,3 +69,32 @@ fn no_crash_lets_a_replacement_of_the_settings_expose_a_log_to_the_managers_limi
         }
     });
 }
+
+/// A log of an earlier release has no manifest.
+#[test]
+fn a_loss_that_only_an_index_shows_is_remembered_on_a_full_disk() {
+    let (machine, keys) = (Machine::new(), "t:internal.segment.bytes=250");
+    machine.disk.set_volume(klog::unstable::io::Volume {
+        bytes: 64 << 20,
+        block_bytes: 4096,
+    });
+    let manager = machine.open(keys);
+    fill(&log(&manager, 0), 6);
+    manager.close().unwrap();
+    let (disk, dir) = (&machine.disk, std::path::Path::new(crate::crash::DIR));
+    for name in [
+        "09223372036854775807.timeindex.deleted",
+        "00000000000000000002.log",
+    ] {
+        klog::FileSystem::remove_file(disk, &dir.join("t-0").join(name)).unwrap();
+    }
+    // Freeing the clean-shutdown marker does not help.
+    for capacity in [disk.bytes_used_below(dir) - 30, u64::MAX] {
+        disk.set_capacity(capacity);
+        let manager = klog::Manager::open(machine.options(keys)).unwrap();
+        let mut errors = manager.failed_logs().into_iter().map(|log| log.error);
+        let says_so = errors.any(|error| error.message().contains("it has lost"));
+        assert!(says_so, "{:?}", manager.report());
+        manager.abandon();
+    }
+}
