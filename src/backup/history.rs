@@ -26,7 +26,9 @@ use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
 use crate::format::uuid::Uuid;
 use crate::format::{epoch_checkpoint, history, store_file};
 use crate::inspect::view::View;
-use crate::io::{FileSystem, OpenMode, SystemClock, append_range, exists, modes, read_file};
+use crate::io::{
+    FileSystem, OpenMode, SystemClock, append_range, exists, modes, read_file, replace_file,
+};
 use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 use crate::log::{DirHealth, Isolation, Log, PropertiesFile, Shutdown, manifest_file, with_limits};
 use crate::segment::{Consumer, Segment, Step, path_of, sync_if_exists};
@@ -106,12 +108,25 @@ impl History {
                 )));
             }
         }
+        let dirs = targets.iter().map(|target| &*target.path);
+        for dir in dirs.chain(sources.iter().map(AsRef::as_ref)) {
+            let path = dir.join(history::FILE);
+            if let Some(content) = read_file(&**fs, &path)? {
+                history::parse(&content).map_err(|e| e.context(dir.display()).in_file(&path))?;
+            }
+        }
         let keep_ms = options.keep.map(retention_ms).transpose()?;
         let is_update = targets.iter().any(Target::has_logs);
         for target in targets {
-            target
-                .fs
-                .open(&target.path.join(history::FILE), OpenMode::Create)?;
+            let (path, content) = (target.path.join(history::FILE), history::write());
+            let held = read_file(&*target.fs, &path)?;
+            if held.as_ref() != Some(&content) {
+                // Without the file, only the inventory marks the directory.
+                if held.is_some() {
+                    target.contents.void()?;
+                }
+                replace_file(&*target.fs, &path, &content)?;
+            }
             target.is_history = true;
             target.fs.sync_dir(&target.path)?;
         }

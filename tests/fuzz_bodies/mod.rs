@@ -222,6 +222,12 @@ pub(crate) const TARGETS: &[Target] = &[
         mutations: 200,
     },
     Target {
+        name: "history_marker",
+        body: own_files::history_marker,
+        seeds: own_files::history_seeds,
+        mutations: 100,
+    },
+    Target {
         name: "siblings",
         body: own_files::siblings,
         seeds: own_files::siblings_seeds,

@@ -1,5 +1,5 @@
 //! The files that klog adds to a log directory: `klog.properties`, `klog.writers`, `klog.incomplete`, `klog.outdated`, `klog.limit`,
-//! `klog.dirs`, the roll marker, the manifest, `klog.inventory` and the note of a move.
+//! `klog.dirs`, `klog.history`, the roll marker, the manifest, `klog.inventory` and the note of a move.
 //!
 //! A checksum would reject nearly every mutation, so the first byte of an input can ask for a correct one to be appended.
 
@@ -26,6 +26,7 @@ const ENTRIES: u8 = 2;
 const PROPERTIES: &[u8] = include_bytes!("../data/klog-v1.properties");
 const WRITERS: &[u8] = include_bytes!("../data/klog-v1.writers");
 const INCOMPLETE: &[u8] = include_bytes!("../data/klog-v1.incomplete");
+const HISTORY: &[u8] = include_bytes!("../data/klog-v1.history");
 const OUTDATED: &[u8] = include_bytes!("../data/klog-v1.outdated");
 const LIMIT: &[u8] = include_bytes!("../data/klog-v1.limit");
 const ROLL_MARKER: &[u8] = include_bytes!("../data/roll-marker-v1");
@@ -267,6 +268,46 @@ pub(super) fn incomplete_copy(data: &[u8]) {
 pub(super) fn incomplete_seeds() -> Vec<Vec<u8>> {
     let body = unsealed(INCOMPLETE).unwrap();
     vec![[&[0], INCOMPLETE].concat(), [&[SEAL], body].concat()]
+}
+
+/// Input: flags, the file. The directory stays a history. A copy into it replaces the file, unless a later release wrote that.
+pub(super) fn history_marker(data: &[u8]) {
+    let mut choices = Choices(data);
+    let flags = choices.u8();
+    let content = content_of(flags, choices.0);
+    let disk = SimFs::new();
+    put_segment(&disk, LOG_DIR, 0);
+    open(&disk).close().unwrap();
+    let path = "/history/klog.history";
+    put(&disk, path, &content);
+    let (fs, config) = (
+        std::sync::Arc::new(disk.clone()) as _,
+        ConfigSet::broker().resolve().unwrap(),
+    );
+    let source = klog::unstable::inspect::Selection::in_dir(DIR.as_ref(), None);
+    let copied = source.copy(
+        &fs,
+        &["/history".into()],
+        &config,
+        klog::BackupOptions::default(),
+    );
+    if unsealed(&content).is_some() && content != HISTORY {
+        assert_eq!(copied.unwrap_err().kind(), ErrorKind::Unsupported);
+        assert_eq!(get(&disk, path), Some(content), "the file is kept");
+    } else {
+        assert_eq!(copied.unwrap().copied[0].end, Offset(RECORDS));
+        assert_eq!(get(&disk, path).unwrap(), HISTORY);
+    }
+}
+
+pub(super) fn history_seeds() -> Vec<Vec<u8>> {
+    let body = unsealed(HISTORY).unwrap();
+    vec![
+        [&[0], HISTORY].concat(),
+        [&[SEAL], body].concat(),
+        vec![0],
+        b"\x01version=2\n".to_vec(),
+    ]
 }
 
 /// Input: flags, the file. The log keeps its records, and its future log loses only those from the offset of an intact file on.
