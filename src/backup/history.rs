@@ -3,6 +3,8 @@
 //! The file `klog.history` marks the directory, so that no later copy follows the source's retention. A copy or an archive of a history
 //! is marked too. Compacted logs follow their source all the same, because a history of them would bring deleted keys back.
 //!
+//! A history has consumer groups of its own, unless it is a *backup*: a copy of another history for which nobody has chosen `keep`.
+//!
 //! A log of a history has its own segments, which are larger than those of a small source. An update reads only the batches after its
 //! end. They are staged and installed as those of any copy (`stage.rs`, `install.rs`).
 
@@ -16,7 +18,7 @@ use super::compare::{Existing, Layout};
 use super::stage::{Staged, Stager, is_reused, loading, staged_path};
 use super::state::{Entries, LogState};
 use super::target::{STAGED, TAIL, Target};
-use super::{BackupOptions, Copied, Run};
+use super::{BackupOptions, Copied, Run, has_positions};
 use crate::config::{ConfigSet, LogConfig, TopicOverrides, TopicSettings};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::BatchHeader;
@@ -108,17 +110,17 @@ impl History {
                 )));
             }
         }
-        let dirs = targets.iter().map(|target| &*target.path);
-        for dir in dirs.chain(sources.iter().map(AsRef::as_ref)) {
-            let path = dir.join(history::FILE);
-            if let Some(content) = read_file(&**fs, &path)? {
-                history::parse(&content).map_err(|e| e.context(dir.display()).in_file(&path))?;
-            }
+        let mut is_backup = options.keep.is_none();
+        for source in sources {
+            is_backup &= read_marker(&**fs, source.as_ref())?.is_some();
+        }
+        for target in &*targets {
+            is_backup &= read_marker(&**fs, &target.path)?.unwrap_or(!target.is_history);
         }
         let keep_ms = options.keep.map(retention_ms).transpose()?;
         let is_update = targets.iter().any(Target::has_logs);
         for target in targets {
-            let (path, content) = (target.path.join(history::FILE), history::write());
+            let (path, content) = (target.path.join(history::FILE), history::write(is_backup));
             let held = read_file(&*target.fs, &path)?;
             if held.as_ref() != Some(&content) {
                 // Without the file, only the inventory marks the directory.
@@ -128,6 +130,7 @@ impl History {
                 replace_file(&*target.fs, &path, &content)?;
             }
             target.is_history = true;
+            target.takes_groups = is_backup;
             target.fs.sync_dir(&target.path)?;
         }
         Ok(Some(Self {
@@ -195,6 +198,15 @@ impl History {
         }
         Ok(())
     }
+}
+
+/// Whether the history in `dir` is a backup. Returns `None` if the directory lacks the file.
+fn read_marker(fs: &dyn FileSystem, dir: &Path) -> Result<Option<bool>> {
+    let path = dir.join(history::FILE);
+    let parsed = read_file(fs, &path)?.map(|content| history::parse(&content));
+    parsed
+        .transpose()
+        .map_err(|e| e.context(dir.display()).in_file(&path))
 }
 
 pub(super) fn is_any_history(
@@ -272,7 +284,7 @@ impl Run<'_> {
 impl Stager<'_> {
     /// Whether a history keeps more of `log` than its source. A log that it has kept so far stays so if the source becomes compacted.
     pub(super) fn is_kept(&self, log: &Log) -> Result<bool> {
-        if *self.partition.topic == *CLUSTER_METADATA_TOPIC {
+        if *self.partition.topic == *CLUSTER_METADATA_TOPIC || has_positions(self.partition) {
             return Ok(false);
         }
         Ok(!log.config().cleanup_policy.compact

@@ -175,7 +175,7 @@ impl Target {
             extras.install(fs, dir)?;
         }
         create_marker(fs, dir)?;
-        if !self.is_history {
+        if self.takes_groups {
             group_files::store_all(fs, dir, &fs.list(dir)?, &staged.state.commits)?;
         }
         fs.sync_dir(dir)?;

@@ -348,7 +348,7 @@ impl<'a> Run<'a> {
             }
         }
         let history = History::open(base, dirs, &mut targets, options)?;
-        if history.is_some() {
+        if !targets[0].takes_groups {
             sources.planned.retain(|log| !has_positions(log));
         }
         // A history is no mirror: it takes neither the limit nor the identity of its source.

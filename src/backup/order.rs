@@ -67,8 +67,7 @@ impl Run<'_> {
         let bounded = self.sources.bounds.iter().flat_map(Bounds::keys);
         let all = self.sources.planned.iter().chain(bounded).cloned();
         let (offsets, mut others): (BTreeSet<_>, BTreeSet<_>) = all.partition(has_positions);
-        // A history has consumer groups of its own.
-        if self.history.is_none() {
+        if self.targets[0].takes_groups {
             for partition in &offsets {
                 self.stage_or_copy(partition, &mut waiting)?;
             }

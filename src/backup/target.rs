@@ -27,6 +27,7 @@ pub(super) const STAGED: &str = "staged";
 /// The suffix of the staged bytes that extend a segment.
 pub(super) const TAIL: &str = "tail";
 
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Target {
     pub(super) fs: Arc<dyn FileSystem>,
     pub(super) path: PathBuf,
@@ -34,6 +35,8 @@ pub(super) struct Target {
     pub(super) contents: Contents,
     /// Whether it keeps more than its source (`history.rs`).
     pub(super) is_history: bool,
+    /// Whether it gets the consumer groups of its source. The targets of one copy agree in this.
+    pub(super) takes_groups: bool,
     logs: BTreeSet<TopicPartition>,
     /// The entries that are not shut down cleanly.
     unclean: BTreeSet<PathBuf>,
@@ -97,6 +100,7 @@ impl Target {
             incomplete: read_incomplete(&*fs, path)?,
             inherited_losses: BTreeMap::new(),
             is_history,
+            takes_groups: true,
             fs,
             path: path.to_path_buf(),
             logs,

@@ -8,19 +8,24 @@ pub(crate) const FILE: &str = "klog.history";
 
 const HEAD: &str = "# Written by klog. This copy keeps more than its source.\nversion=1\n";
 
-/// Encodes the file.
-pub(crate) fn write() -> Vec<u8> {
-    checksum_line::append(HEAD)
+/// Encodes the file. A history `is_backup` if it is a plain copy of another one, whose consumer groups it takes.
+pub(crate) fn write(is_backup: bool) -> Vec<u8> {
+    checksum_line::append(&format!("{HEAD}backup={is_backup}\n"))
 }
 
-/// Fails with UNSUPPORTED if a later release wrote the file. A corrupt one still marks its directory.
-pub(crate) fn parse(content: &[u8]) -> Result<()> {
-    match checksum_line::verify(content) {
-        Ok(body) if body != HEAD.as_bytes() => Err(Error::new(
+/// Returns whether the history is a backup. Fails with UNSUPPORTED if a later release wrote the file. A corrupt one still marks its
+/// directory, as a history that keeps its own groups.
+pub(crate) fn parse(content: &[u8]) -> Result<bool> {
+    let Ok(body) = checksum_line::verify(content) else {
+        return Ok(false);
+    };
+    match body.strip_prefix(HEAD.as_bytes()) {
+        Some(b"backup=true\n") => Ok(true),
+        Some(b"backup=false\n") => Ok(false),
+        _ => Err(Error::new(
             ErrorKind::Unsupported,
             format!("{FILE} is not of version 1; use the release of klog that wrote it"),
         )),
-        _ => Ok(()),
     }
 }
 
@@ -32,7 +37,7 @@ mod tests {
 
     #[test]
     fn version_1_is_read_and_written() {
-        parse(STORED).unwrap();
-        assert_eq!(write(), STORED);
+        assert!(!parse(STORED).unwrap());
+        assert_eq!(write(false), STORED);
     }
 }

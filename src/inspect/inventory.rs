@@ -266,6 +266,10 @@ impl Comparison<'_> {
             segments.extend(segment_base(name).map(|base| (base, name)));
         }
         segments.sort();
+        // The consumers of a history create their files between its updates.
+        if exists(self.fs, &self.dir.join(history::FILE))? {
+            unlisted.retain(|name| group_file::group_of(OsStr::new(name)).is_none());
+        }
         let mut listed_end = None;
         for name in &unlisted {
             let path = format!("{log}/{name}");

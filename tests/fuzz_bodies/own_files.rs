@@ -291,7 +291,8 @@ pub(super) fn history_marker(data: &[u8]) {
         &config,
         klog::BackupOptions::default(),
     );
-    if unsealed(&content).is_some() && content != HISTORY {
+    let backup = format!("{}true\n", head(HISTORY, "backup="));
+    if unsealed(&content).is_some_and(|body| body != backup.as_bytes()) && content != HISTORY {
         assert_eq!(copied.unwrap_err().kind(), ErrorKind::Unsupported);
         assert_eq!(get(&disk, path), Some(content), "the file is kept");
     } else {

@@ -13,6 +13,7 @@ use klog::{
     ManagerOptions, MissingDir, Offset, Pass, SimFs, SystemClock,
 };
 
+use super::archives::Archive;
 use super::{back_up, commit, copy, damage, is_complete, paths};
 use crate::support::engine::{append, builder, log, offsets, rec, scan, t0};
 use crate::support::random::Random;
@@ -185,14 +186,8 @@ fn a_history_has_its_own_consumer_groups() {
     commit(&manager, &t0(&manager));
     fill(&t0(&manager), 3);
     must_update(&disk, FOREVER);
-    let (fs, config) = (
-        Arc::new(disk.clone()) as _,
-        ConfigSet::broker().resolve().unwrap(),
-    );
     for expected in [None, Some(Offset(6)), Some(Offset(7))] {
-        let reader = Selection::new(paths(&["/history"]), Vec::new())
-            .open_consumer(&fs, &config)
-            .unwrap();
+        let reader = consumer(&disk, "/history");
         assert_eq!(
             reader.committed_offset(&t0(&reader), "g").unwrap(),
             expected
@@ -203,6 +198,78 @@ fn a_history_has_its_own_consumer_groups() {
         fill(&t0(&manager), 1);
         must_update(&disk, None);
     }
+}
+
+fn consumer(disk: &SimFs, dir: &str) -> Manager {
+    let (fs, config) = (
+        Arc::new(disk.clone()) as _,
+        ConfigSet::broker().resolve().unwrap(),
+    );
+    let selection = Selection::new(paths(&[dir]), Vec::new());
+    selection.open_consumer(&fs, &config).unwrap()
+}
+
+fn position(disk: &SimFs, dir: &str) -> Option<Offset> {
+    let reader = consumer(disk, dir);
+    reader.committed_offset(&t0(&reader), "g").unwrap()
+}
+
+#[test]
+fn a_plain_copy_of_a_history_has_its_groups() {
+    for is_owner in [false, true] {
+        let disk = SimFs::new();
+        let manager = open(&disk, "/data", RING);
+        let mut options = BackupOptions::default();
+        options.keep = FOREVER;
+        for end in [3, 6] {
+            fill(&t0(&manager), 3);
+            must_update(&disk, FOREVER);
+            let reader = if is_owner {
+                open(&disk, "/history", &[])
+            } else {
+                consumer(&disk, "/history")
+            };
+            commit(&reader, &t0(&reader));
+            reader.close().unwrap();
+            back_up(disk.clone(), &["/history"]);
+            assert_eq!(position(&disk, "/backup"), Some(Offset(end)));
+            assert_eq!(damage(&disk, "/backup"), [""; 0]);
+            // A history of a history has its own groups, also once its updates omit the option.
+            assert!(is_complete(&copy(
+                disk.clone(),
+                &["/history"],
+                "/longer",
+                options
+            )));
+            assert_eq!(position(&disk, "/longer"), None);
+            options.keep = None;
+        }
+        // A restored history keeps its groups in the next update.
+        disk.rename("/history".as_ref(), "/lost".as_ref()).unwrap();
+        assert!(is_complete(&copy(
+            disk.clone(),
+            &["/backup"],
+            "/history",
+            options
+        )));
+        fill(&t0(&manager), 1);
+        commit(&manager, &t0(&manager));
+        must_update(&disk, None);
+        assert_eq!(position(&disk, "/history"), Some(Offset(6)));
+    }
+}
+
+#[test]
+fn an_archive_of_a_history_has_a_group_that_is_newer_than_the_last_update() {
+    let disk = SimFs::new();
+    fill(&t0(&open(&disk, "/data", RING)), 3);
+    must_update(&disk, FOREVER);
+    let reader = consumer(&disk, "/history");
+    commit(&reader, &t0(&reader));
+    reader.close().unwrap();
+    let archive = Archive::of(disk.clone(), &["/history"]).unwrap();
+    archive.restore(&disk, &["/restored"]).unwrap();
+    assert_eq!(position(&disk, "/restored"), Some(Offset(3)));
 }
 
 #[test]
