@@ -201,6 +201,24 @@ impl ProducerLog {
         Ok(())
     }
 
+    /// Gives the producers of deleted batches a durable snapshot at the first segment, if that one was dropped for its space.
+    pub(super) fn restore_first_snapshot(&mut self, range: RebuildRange) -> Result<()> {
+        if !range.uses_first_snapshot || self.snapshots.contains(&range.start) {
+            return Ok(());
+        }
+        let deleted = self.producers.only_below(range.start);
+        if deleted.is_empty() {
+            return Ok(());
+        }
+        // Loading removes a file of this name, so a crash leaves no torn snapshot.
+        let file = SegmentFile::live(range.start, SegmentFileKind::Snapshot);
+        let staged = self.dir.join(file.in_state(FileState::Deleted).name());
+        write_snapshot(&*self.fs, &staged, &deleted)?.sync()?;
+        self.fs.rename(&staged, &self.path(range.start))?;
+        self.snapshots.insert(range.start);
+        self.fs.sync_dir(&self.dir)
+    }
+
     /// Keeps the `snapshot` at `map_end` open for the next flush to sync.
     fn sync_later(&mut self, snapshot: Arc<dyn File>) {
         self.unsynced = Some(snapshot);
@@ -453,8 +471,8 @@ impl ProducerLog {
         } else if self.map_end != range.end {
             // The state in memory is for another offset. Start again from a snapshot.
             if self.snapshots.is_empty() && range.uses_first_snapshot {
-                // The old snapshots may have been dropped for their space. Only the memory then knows the producers of deleted batches.
-                self.producers.keep_only_below(range.start);
+                // If `restore_first_snapshot` has found no space, only the memory knows the producers of deleted batches.
+                self.producers = self.producers.only_below(range.start);
             } else {
                 self.producers.clear();
             }

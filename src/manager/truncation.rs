@@ -86,6 +86,8 @@ impl Truncations {
         // The last remaining segment receives new records, so the cleaner must treat all of it as dirty.
         let last_kept_base = segments.floor(target).map_or(target, |s| s.base_offset());
         self.lower_cleaner_offset(log, last_kept_base)?;
+        // Once the recovery point is lowered, a recovery ignores the snapshots above it.
+        log.restore_first_snapshot()?;
         // The bound for the checkpointed offsets in the ordinary case. The remaining batches end below `target` if it is inside one.
         let mut limit = Limit::TruncateTo {
             end: target,

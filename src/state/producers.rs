@@ -97,19 +97,19 @@ impl Producers {
         self.transactions.clear();
     }
 
-    /// Forgets everything but the producers without transactions whose last batch is below `offset`.
-    pub(crate) fn keep_only_below(&mut self, offset: Offset) {
+    /// Returns the producers without transactions whose last batch is below `offset`.
+    pub(crate) fn only_below(&self, offset: Offset) -> Self {
         let is_kept = |stored: &StoredEntry| {
             let entry = stored.entry();
             let has_transactions = entry.coordinator_epoch >= 0 || entry.txn_first_offset.is_some();
             !has_transactions && (Offset::ZERO..offset).contains(&entry.last_offset)
         };
-        let kept: Vec<_> = self.stored().filter(is_kept).collect();
-        self.clear();
-        for stored in kept {
-            self.at_rest.push(stored);
+        let mut kept = Self::default();
+        for stored in self.stored().filter(is_kept) {
+            kept.at_rest.push(stored);
         }
-        self.at_rest.sort();
+        kept.at_rest.sort();
+        kept
     }
 
     /// One producer.

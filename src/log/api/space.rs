@@ -266,6 +266,11 @@ impl Log {
         self.writer.lock().remove_snapshots_before(base)
     }
 
+    /// Stores the producers of deleted batches where a recovery from any offset finds them.
+    pub(crate) fn restore_first_snapshot(&self) -> Result<()> {
+        self.essential(|| self.writer.lock().restore_first_snapshot())
+    }
+
     /// The space request for a copy of this log in another directory, whose space is `to`.
     pub(crate) fn request_to_copy(&self, to: &Space) -> Request {
         let all = self.segments();

@@ -250,6 +250,19 @@ impl WriterGuard<'_> {
             .map_err(|e| self.local.record_error(e))
     }
 
+    /// Undoes [`Self::remove_snapshots_before`] for the producers of deleted batches, unless there is no space for that.
+    pub(crate) fn restore_first_snapshot(&mut self) -> Result<()> {
+        // The truncation that follows resumes a suspended log, or reports the error.
+        if self.check_writable().is_err() {
+            return Ok(());
+        }
+        let range = self.rebuild_range();
+        match self.state.producers.restore_first_snapshot(range) {
+            Err(e) if !e.lacks_space() => Err(self.local.record_error(e)),
+            _ => Ok(()),
+        }
+    }
+
     #[inline]
     pub(super) fn release_space(&self, bytes: u64) {
         self.state.limits.space().release(bytes);

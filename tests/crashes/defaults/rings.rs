@@ -10,7 +10,7 @@ use klog::{
 };
 
 use super::{Machine, below, fill, for_seeds, log, offsets, record};
-use crate::crash::DIR;
+use crate::crash::{DIR, Random};
 
 /// Two records fill a segment.
 const SMALL_SEGMENTS: &str = "t:internal.segment.bytes=250";
@@ -202,17 +202,22 @@ fn a_truncation_costs_no_producer_after_the_old_snapshots_were_dropped() {
     let sent = send(&ring);
     fill(&ring, 30);
     manager.close().unwrap();
-    for segment in ring.segments().iter() {
+    // The snapshot of the active segment is never dropped.
+    for segment in ring.segments().iter().rev().skip(1) {
         let snapshot = file_of(segment.base_offset(), "snapshot");
         machine.disk.remove_file(&snapshot).unwrap();
     }
     let manager = machine.open("");
     let ring = log(&manager, 0);
     assert!(ring.start_offset() > sent);
-    manager.truncate_to(&ring, ring.start_offset() + 3).unwrap();
+    let crashes = machine.crashes_during(&mut Random::new(1), || {
+        manager.truncate_to(&ring, ring.start_offset() + 3).unwrap();
+    });
     assert_eq!(send(&ring), sent);
     let killed = Machine::at(machine.disk.after_kill(), machine.now());
-    assert_eq!(send(&log(&reopen(&killed, ""), 0)), sent);
+    for crashed in crashes.iter().chain([&killed]) {
+        assert_eq!(send(&log(&reopen(crashed, ""), 0)), sent);
+    }
 }
 
 #[test]
