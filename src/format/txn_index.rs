@@ -97,6 +97,12 @@ fn corrupt(index: usize, what: std::fmt::Arguments<'_>) -> Error {
     Error::new(ErrorKind::CorruptIndex, what).at_record(index)
 }
 
+/// Returns the entries of an index whose markers are at or after `offset`.
+pub(crate) fn ending_from(entries: &[AbortedTxn], offset: Offset) -> &[AbortedTxn] {
+    let earlier = entries.partition_point(|txn| txn.last_offset < offset);
+    entries.get(earlier..).unwrap_or_default()
+}
+
 /// What [`collect`] found in one segment.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Collected {

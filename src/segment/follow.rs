@@ -30,14 +30,14 @@ impl Segment {
         let indexes = Indexes::Growing(Box::new(segment.empty_indexes()));
         segment.indexes.store(Arc::new(indexes));
         // An empty list, unlike `None`, prevents a read of the `.txnindex` file, whose entries may be ahead of the replay.
-        *segment.aborted.lock() = Some(Arc::default());
+        segment.txn_index.lock().entries = Some(Arc::default());
         SegmentWriter::new(segment, false)
     }
 
     /// Adds an entry to the in-memory transaction index. The owner's `.txnindex` file is not written, and is not read after this call.
     pub fn note_aborted(&self, txn: AbortedTxn) {
-        let mut known = self.aborted.lock();
-        Arc::make_mut(known.get_or_insert_default()).push(txn);
+        let mut index = self.txn_index.lock();
+        Arc::make_mut(index.entries.get_or_insert_default()).push(txn);
     }
 
     /// Returns the last whole batch within [`Self::size_bytes`]. Scans the headers from the last offset index entry on.

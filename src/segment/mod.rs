@@ -58,7 +58,6 @@ use arc_swap::ArcSwap;
 
 use crate::error::Result;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
-use crate::format::txn_index::AbortedTxn;
 use crate::io::sync::Mutex;
 use crate::io::{File, FileSystem, remove_file_if_exists};
 use crate::types::{Offset, TimestampMs};
@@ -114,8 +113,7 @@ pub struct Segment {
     indexes: ArcSwap<Indexes>,
     /// Whether a search that finds an open index file damaged may rewrite it. Locked while a search derives the entries again.
     may_rewrite_indexes: Mutex<bool>,
-    /// The entries of the transaction index. They are read on first use.
-    aborted: Mutex<Option<Arc<Vec<AbortedTxn>>>>,
+    txn_index: Mutex<txn::TxnIndex>,
 }
 
 impl Segment {

@@ -146,7 +146,7 @@ impl Segment {
             max_timestamp_check: Mutex::new(super::time::MaxTimestampCheck::Done(None)),
             indexes: ArcSwap::from_pointee(Indexes::Closed(OnceCell::new())),
             may_rewrite_indexes: Mutex::new(true),
-            aborted: Mutex::new(None),
+            txn_index: Mutex::default(),
         }
     }
 

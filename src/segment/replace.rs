@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 
 use super::Segment;
+use super::txn::TxnIndex;
 use crate::error::{Error, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::sync::Mutex;
@@ -85,7 +86,9 @@ impl Segment {
             max_timestamp_check: Mutex::new(*self.max_timestamp_check.lock()),
             indexes: ArcSwap::new(self.indexes()),
             may_rewrite_indexes: Mutex::new(true),
-            aborted: Mutex::new(self.aborted.lock().clone()),
+            txn_index: Mutex::new(TxnIndex::with_entries(
+                self.txn_index.lock().entries.clone(),
+            )),
         }))
     }
 

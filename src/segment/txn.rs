@@ -1,7 +1,8 @@
 //! The transaction index of a segment. It lists the transactions whose abort markers are in the segment. The `.txnindex` file is created
 //! for the first entry.
 //!
-//! The entries are read on first use and cached. Every change to the file clears the cache. Implements tests/spec/records.md 8.2-8.5.
+//! The entries are read on first use and cached. An append extends the cache, and every other change to the file clears it. Implements
+//! tests/spec/records.md 8.2-8.5.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use super::Segment;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
 use crate::format::txn_index::{self, AbortedTxn, ENTRY_BYTES};
-use crate::io::{OpenMode, exists, open_bounded};
+use crate::io::{File, OpenMode, exists, open_bounded};
 use crate::types::{Offset, to_usize};
 
 /// An index of up to this size is accepted however small its segment is, because the index can reach the disk before the `.log` file.
@@ -17,15 +18,33 @@ const ALWAYS_ALLOWED_BYTES: u64 = 1 << 20;
 /// The number of bytes that are read at a time. It is a multiple of the entry size.
 const PIECE_BYTES: usize = 4096 * ENTRY_BYTES;
 
+/// What a segment keeps of its transaction index.
+#[derive(Debug, Default)]
+pub(super) struct TxnIndex {
+    /// All whole entries of the file, in the order of their markers. They are read on first use.
+    pub(super) entries: Option<Arc<Vec<AbortedTxn>>>,
+    /// The file stays open between the aborts of an active segment.
+    file: Option<Arc<dyn File>>,
+}
+
+impl TxnIndex {
+    pub(super) fn with_entries(entries: Option<Arc<Vec<AbortedTxn>>>) -> Self {
+        Self {
+            entries,
+            file: None,
+        }
+    }
+}
+
 impl Segment {
     /// Returns the transactions whose abort markers are in this segment. The first call reads the file.
     pub fn aborted_txns(&self) -> Result<Arc<Vec<AbortedTxn>>> {
-        let mut cached = self.aborted.lock();
-        if let Some(entries) = &*cached {
+        let mut index = self.txn_index.lock();
+        if let Some(entries) = &index.entries {
             return Ok(Arc::clone(entries));
         }
         let entries = Arc::new(self.read_aborted()?);
-        *cached = Some(Arc::clone(&entries));
+        index.entries = Some(Arc::clone(&entries));
         Ok(entries)
     }
 
@@ -75,40 +94,67 @@ impl Segment {
         Err(Error::new(ErrorKind::CorruptIndex, text).in_file(&path))
     }
 
-    /// Appends an entry, and creates the file if necessary.
+    /// Appends an entry, and creates the file if necessary. The file stays open until [`Self::close_txn_index`].
     pub fn append_aborted(&self, txn: &AbortedTxn) -> Result<()> {
-        self.append_all_aborted(std::slice::from_ref(txn))
+        let mut entries = self.aborted_txns()?;
+        // The lock is held during the write, so that no reader sees half an entry. After a failure the file is read again.
+        let mut index = self.txn_index.lock();
+        let file = match std::mem::take(&mut *index).file {
+            Some(file) => file,
+            None => self.create_txn_index()?,
+        };
+        // This overwrites a partial entry at the end of the file.
+        file.write_at(&txn.encode(), (entries.len() * ENTRY_BYTES) as u64)?;
+        // Searches rely on the order. If a corrupt entry breaks it, the next one reads the file and reports that.
+        let is_in_order = entries
+            .last()
+            .is_none_or(|last| last.last_offset < txn.last_offset);
+        if is_in_order {
+            Arc::make_mut(&mut entries).push(*txn);
+            *index = TxnIndex {
+                entries: Some(entries),
+                file: Some(file),
+            };
+        }
+        Ok(())
     }
 
-    /// Appends entries in the given order, and creates the file if necessary.
+    /// Closes the file that [`Self::append_aborted`] has left open.
+    pub(crate) fn close_txn_index(&self) {
+        self.txn_index.lock().file = None;
+    }
+
+    /// Appends entries in the given order, without keeping them in memory. Creates the file if necessary.
     pub fn append_all_aborted(&self, txns: &[AbortedTxn]) -> Result<()> {
         if txns.is_empty() {
             return Ok(());
         }
         // The lock is held during the write, so that no reader sees half an entry or caches the old contents.
-        let mut cached = self.aborted.lock();
-        *cached = None;
-        let file = self
-            .fs
-            .open(&self.path(SegmentFileKind::TxnIndex), OpenMode::Create)?;
+        let mut index = self.txn_index.lock();
+        *index = TxnIndex::default();
+        let file = self.create_txn_index()?;
         // Overwrite a partial entry at the end of the file.
         let whole = file.len()? / ENTRY_BYTES as u64;
         let bytes: Vec<u8> = txns.iter().flat_map(AbortedTxn::encode).collect();
         file.write_at(&bytes, whole * ENTRY_BYTES as u64)
     }
 
+    fn create_txn_index(&self) -> Result<Arc<dyn File>> {
+        let path = self.path(SegmentFileKind::TxnIndex);
+        self.fs.open(&path, OpenMode::Create)
+    }
+
     /// Returns the number of leading entries whose markers are below `target`.
     pub(super) fn aborted_below(&self, target: Offset) -> Result<usize> {
         let entries = self.aborted_txns()?;
-        let below = entries.iter().take_while(|txn| txn.last_offset < target);
-        Ok(below.count())
+        Ok(entries.partition_point(|txn| txn.last_offset < target))
     }
 
     /// Truncates the index to its first `count` entries, and syncs it. Does nothing if the file is missing or has no more than that.
     pub fn keep_aborted(&self, count: usize) -> Result<()> {
         let bytes = (count * ENTRY_BYTES) as u64;
-        let mut cached = self.aborted.lock();
-        *cached = None;
+        let mut index = self.txn_index.lock();
+        *index = TxnIndex::default();
         let path = self.path(SegmentFileKind::TxnIndex);
         // This also rolls back a failed append, which may have failed for lack of file descriptors. `stat` needs none, so the file is
         // opened only if it must be truncated.
@@ -126,7 +172,7 @@ impl Segment {
 
     /// Empties the index before it is rebuilt. As in Kafka, an existing file is kept with a length of zero.
     pub(super) fn reset_txn_index(&self) -> Result<()> {
-        *self.aborted.lock() = None;
+        *self.txn_index.lock() = TxnIndex::default();
         let path = self.path(SegmentFileKind::TxnIndex);
         match self.fs.open(&path, OpenMode::ReadWrite) {
             Ok(file) => file.set_len(0),

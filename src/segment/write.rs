@@ -282,6 +282,7 @@ impl SegmentWriter {
     ///
     /// The indexes in memory do not change, so appends may continue. This must then be called again.
     pub fn finish(&mut self) -> Result<()> {
+        self.segment.close_txn_index();
         // Truncate if zeros were written, or if the file has another length than the segment. The first case applies even if appends have
         // overwritten all the zeros: `store_mapped` may have mapped the file, and truncating removes that mapping.
         if self.zero_fill.filled() > 0 || self.segment.file.len()? != self.segment.size_bytes() {
@@ -335,6 +336,7 @@ impl SegmentWriter {
 
     /// Closes the segment for writing, after [`Self::finish`]. From now on its indexes are read from their files.
     pub fn close(self) -> Arc<Segment> {
+        self.segment.close_txn_index();
         self.segment
             .indexes
             .store(Arc::new(Indexes::Closed(OnceCell::new())));

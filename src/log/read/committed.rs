@@ -11,7 +11,7 @@ use crate::error::{ErrorKind, Result};
 use crate::format::batch::Batch;
 use crate::format::control::{self, ControlBatch};
 use crate::format::decoder::RecordDecoder;
-use crate::format::txn_index::AbortedTxn;
+use crate::format::txn_index::{self, AbortedTxn};
 use crate::segment::Segment;
 use crate::types::{Offset, ProducerId};
 
@@ -99,13 +99,11 @@ pub(super) fn entries_searched(
     let (from, upto) = (offsets.start, offsets.end);
     let mut found = Vec::new();
     for segment in segments.from_floor(from) {
-        for txn in segment.aborted_txns()?.iter() {
+        for txn in txn_index::ending_from(&segment.aborted_txns()?, from) {
             if disproved.contains(txn) {
                 continue;
             }
-            if txn.last_offset >= from {
-                found.push(*txn);
-            }
+            found.push(*txn);
             // Every transaction that started below `upto` had ended by this entry, so no later entry can overlap.
             if txn.completes(upto) {
                 return Ok(found);

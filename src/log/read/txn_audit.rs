@@ -20,7 +20,7 @@ use super::txn_claims::Claims;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::Batch;
 use crate::format::names::SegmentFileKind;
-use crate::format::txn_index::AbortedTxn;
+use crate::format::txn_index::{self, AbortedTxn};
 use crate::log::dir::{Event, EventKind};
 use crate::log::replay::TxnReplay;
 use crate::log::salvage::LostMarkers;
@@ -90,10 +90,10 @@ impl Reader {
             && let Some(segment) = segments.floor(offsets.start)
             && segment.base_offset() < loaded_below
         {
-            let spans = |txn: &AbortedTxn| {
-                txn.first_offset < loaded_below && txn.last_offset >= offsets.start
-            };
-            if segment.aborted_txns()?.iter().any(spans) {
+            // The entries from the file come first, so only the first one that reaches these offsets can be one of them.
+            let entries = segment.aborted_txns()?;
+            let first = txn_index::ending_from(&entries, offsets.start).first();
+            if first.is_some_and(|txn| txn.first_offset < loaded_below) {
                 doubted.start = segment.base_offset();
             }
         }

@@ -317,6 +317,8 @@ impl WriterGuard<'_> {
             return Err(self.local.error(ErrorKind::Busy, text));
         }
         if has_unwritten_files {
+            // A transaction index that was kept in memory becomes another file.
+            self.active().close_txn_index();
             return self.local.write_spilled();
         }
         Ok(())
