@@ -22,6 +22,7 @@ use crate::types::Offset;
 /// buffer size that the record needs; if cap is less, returns KLOG_ERR_BUFFER_TOO_SMALL.
 ///
 /// The manager keeps the batches of its last 16 gets, up to 8 MiB, so another get from one of them needs no I/O.
+/// Gets of consecutive offsets read ahead, as a cursor does.
 ///
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf may be null with cap 0; record, needed and err are
 /// nullable.

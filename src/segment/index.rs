@@ -333,9 +333,10 @@ impl<'a> IndexView<'a> {
         &self,
         is_before: impl Fn(OffsetEntry) -> bool,
     ) -> Result<Around<OffsetEntry>> {
-        let is_before = |stored: &StoredOffset| self.decode_offset(stored).is_some_and(&is_before);
-        let found = self.offsets().around(is_before)?;
-        Ok(found.decoded(|stored| self.decode_offset(stored)))
+        let base = self.base_offset();
+        let decode = |stored: &StoredOffset| OffsetEntry::decode(stored, 0, base);
+        let is_before = |stored: &StoredOffset| decode(stored).is_some_and(&is_before);
+        Ok(self.offsets().around(is_before)?.decoded(decode))
     }
 
     /// Searches the time index. The entries that satisfy `is_before` must precede all others.

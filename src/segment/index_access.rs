@@ -95,8 +95,7 @@ impl Segment {
             bytes_after_entry += batch.header.size_bytes;
             scan.move_to(batch.end());
             if bytes_after_entry > CHECKED_AFTER_TIME_ENTRY_BYTES && batch.end() < last_indexed {
-                // Skip to the last indexed batch. The result of this search is unused: it runs only to check the order of the whole file.
-                indexes.search_times(|_| false)?;
+                indexes.times().loaded().check_order()?;
                 scan.move_to(last_indexed);
             }
         }

@@ -104,7 +104,7 @@ impl<const N: usize> IndexFile<N> {
         Ok(Around::search_slice(entries, &is_before))
     }
 
-    /// Returns the last entry that satisfies `is_before`, without the check of the whole file that a first search makes.
+    /// Returns the last entry that satisfies `is_before`, without any check of the file.
     pub(super) fn unchecked_floor(
         &self,
         is_before: impl Fn(&[u8; N]) -> bool,
@@ -113,9 +113,19 @@ impl<const N: usize> IndexFile<N> {
             && !is_before(&large.tail[0])
             && let Source::File(pages) = &*large.source.read()
         {
-            return pages.unchecked_floor(is_before);
+            return Ok(pages.unchecked_floor(is_before)?.map(|(_, entry)| entry));
         }
         Ok(self.around(is_before)?.before)
+    }
+
+    /// Fails with CORRUPT_INDEX unless all entries are in order. Those in memory were checked when they were read.
+    pub(super) fn check_order(&self) -> Result<()> {
+        if let Self::Large(large) = self
+            && let Source::File(pages) = &*large.source.read()
+        {
+            return pages.check_file();
+        }
+        Ok(())
     }
 
     /// Returns a copy of all entries.
@@ -195,6 +205,33 @@ mod tests {
                 assert_eq!(index.unchecked_floor(is_before).unwrap(), whole.before);
             }
         }
+    }
+
+    #[test]
+    fn the_first_searches_of_a_long_file_match_a_search_in_memory() {
+        let entries = rising(20_000);
+        let file = file_of(&entries);
+        // Around the ends of the file, and around the boundaries of its pages.
+        for target in (0..600).chain(19_400..20_003) {
+            let is_before = |entry: &[u8; 8]| *entry < u64::to_be_bytes(target);
+            let found = open(&file).unwrap().around(is_before).unwrap();
+            assert_eq!(found, Around::search_slice(&entries, is_before), "{target}");
+        }
+    }
+
+    #[test]
+    fn disorder_in_a_long_file_fails_a_first_search_near_it_and_a_later_one_anywhere() {
+        let mut entries = rising(20_000);
+        entries[100] = entries[99];
+        let file = file_of(&entries);
+        let search =
+            |index: &IndexFile<8>, target: u64| index.around(|entry| *entry < target.to_be_bytes());
+        let error = search(&open(&file).unwrap(), 50).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::CorruptIndex);
+        let index = open(&file).unwrap();
+        let failure = (0..20).position(|_| search(&index, 15_000).is_err());
+        assert_eq!(failure, Some(8));
+        assert!(open(&file).unwrap().check_order().is_err());
     }
 
     #[test]

@@ -1,10 +1,11 @@
 //! Searches a large index file one page at a time, through the manager's cache.
 //!
-//! The first search reads the whole file once, to check the order of its entries. Only the first entry and a CRC of each page stay in
-//! memory, which is under 1% of the file. Each later search needs one page. The file is never mapped, because an unreadable sector
-//! would then raise SIGBUS.
+//! The first few searches bisect the file, and check only the page in which they end. The next one reads the whole file once, to check
+//! the order of all entries. Only the first entry and a CRC of each page then stay in memory, which is under 1% of the file, and each later
+//! search needs one page. The file is never mapped, because an unreadable sector would then raise SIGBUS.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use once_cell::sync::OnceCell;
 
@@ -13,6 +14,11 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::crc::crc32c;
 use crate::io::{CachedPages, File, PAGE_BYTES};
 use crate::types::Offset;
+
+/// So many searches cover one lookup by time, for which reading whole indexes from the disk would be most of the work.
+const BISECTIONS_MAX: u32 = 8;
+/// A file of up to this many pages is checked at its first search, because read-ahead fetches most of it anyway.
+const CHECKED_AT_ONCE_PAGES: usize = 64;
 
 /// Decides whether consecutive entries are in order, and point into their segment.
 #[derive(Clone, Copy, Debug)]
@@ -39,10 +45,12 @@ pub(super) struct IndexPages<const N: usize> {
     /// The last entry when the file was opened.
     last: [u8; N],
     check: EntryCheck,
+    /// The number of searches before the whole file was checked.
+    bisections: AtomicU32,
     checked: OnceCell<Checked<N>>,
 }
 
-/// The result of the first search's check of the whole file: a summary of each page, and the file's place in the cache.
+/// The result of the check of the whole file: a summary of each page, and the file's place in the cache.
 #[derive(Debug)]
 struct Checked<const N: usize> {
     pages: Vec<PageSummary<N>>,
@@ -67,12 +75,19 @@ impl<const N: usize> IndexPages<N> {
             count,
             last,
             check,
+            bisections: AtomicU32::new(0),
             checked: OnceCell::new(),
         }
     }
 
     /// Searches the entries. Those that satisfy `is_before` must precede all others.
     pub(super) fn around(&self, is_before: impl Fn(&[u8; N]) -> bool) -> Result<Around<[u8; N]>> {
+        if self.checked.get().is_none()
+            && self.count > CHECKED_AT_ONCE_PAGES * Self::STEP
+            && self.bisections.fetch_add(1, Ordering::Relaxed) < BISECTIONS_MAX
+        {
+            return self.bisect(&is_before);
+        }
         let Checked { pages, cached } = self.checked()?;
         // The search ends in the last page whose first entry satisfies the predicate, or else in the first page.
         let next_page = pages.partition_point(|page| is_before(&page.first));
@@ -84,21 +99,36 @@ impl<const N: usize> IndexPages<N> {
         )
     }
 
-    /// Returns the last entry that satisfies `is_before`, by a binary search directly in the file. Checks nothing.
+    /// As [`Self::around`], but checks only the page that has the result, and that the file still ends as it did.
+    #[cold]
+    fn bisect(&self, is_before: &dyn Fn(&[u8; N]) -> bool) -> Result<Around<[u8; N]>> {
+        let floor = self.unchecked_floor(is_before)?;
+        let page = floor.map_or(0, |(number, _)| number / Self::STEP);
+        let mut bytes = [0; PAGE_BYTES];
+        self.read(page, &mut bytes)?;
+        if self.entry(self.count - 1)? != self.last {
+            return Err(changed_meanwhile());
+        }
+        let entries = self.entries_of(page, &bytes);
+        self.check_order(entries)?;
+        Ok(Around::search_slice(entries, is_before))
+    }
+
+    /// Returns the number and the content of the last entry that satisfies `is_before`, by a binary search directly in the file. Checks
+    /// nothing.
     pub(super) fn unchecked_floor(
         &self,
         is_before: impl Fn(&[u8; N]) -> bool,
-    ) -> Result<Option<[u8; N]>> {
+    ) -> Result<Option<(usize, [u8; N])>> {
         let mut candidates = 0..self.count;
         let mut found = None;
         while !candidates.is_empty() {
             // The entry is usually close to the end, so the distance from there doubles until the search has passed it.
             let from_end = (2 * candidates.end).saturating_sub(self.count + 1);
             let probe = from_end.max(candidates.start.midpoint(candidates.end));
-            let mut entry = [0; N];
-            read_exact(&*self.file, &mut entry, probe * N)?;
+            let entry = self.entry(probe)?;
             if is_before(&entry) {
-                found = Some(entry);
+                found = Some((probe, entry));
                 candidates.start = probe + 1;
             } else {
                 candidates.end = probe;
@@ -120,6 +150,25 @@ impl<const N: usize> IndexPages<N> {
         Ok(all)
     }
 
+    /// Fails unless all entries are in order.
+    pub(super) fn check_file(&self) -> Result<()> {
+        self.checked().map(drop)
+    }
+
+    fn entry(&self, number: usize) -> Result<[u8; N]> {
+        let mut entry = [0; N];
+        read_exact(&*self.file, &mut entry, number * N)?;
+        Ok(entry)
+    }
+
+    fn check_order(&self, entries: &[[u8; N]]) -> Result<()> {
+        if self.check.accepts(entries.as_flattened()) {
+            return Ok(());
+        }
+        let text = "an index has entries that are out of order or outside their segment";
+        Err(Error::new(ErrorKind::CorruptIndex, text))
+    }
+
     #[inline]
     fn checked(&self) -> Result<&Checked<N>> {
         self.checked.get_or_try_init(|| self.check_all())
@@ -138,10 +187,7 @@ impl<const N: usize> IndexPages<N> {
             if page + 1 == page_count && entries.last() != Some(&self.last) {
                 return Err(changed_meanwhile());
             }
-            if !self.check.accepts(entries.as_flattened()) {
-                let text = "an index has entries that are out of order or outside their segment";
-                return Err(Error::new(ErrorKind::CorruptIndex, text));
-            }
+            self.check_order(entries)?;
             let first = entries[0];
             pages.push(PageSummary { first, crc });
         }

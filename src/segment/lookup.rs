@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::index::OffsetSurroundings;
 use super::reader::DenseScan;
-use super::scan::{BatchScan, HEADERS_CHUNK_BYTES, Scanned};
+use super::scan::{BatchScan, Scanned};
 use super::{BatchReader, Consumer, Corruption, Segment, Step};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{BatchHeader, HEADER_BYTES};
@@ -20,6 +20,9 @@ use crate::format::check;
 use crate::format::names::SegmentFileKind;
 use crate::format::offset_index::OffsetEntry;
 use crate::types::{Offset, to_usize};
+
+/// The most bytes between two index entries that a lookup reads at once.
+const INTERVAL_READ_BYTES_MAX: u64 = 16 * 1024;
 
 /// The offsets of a batch and its location in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -347,7 +350,7 @@ impl Segment {
         // One read should cover all headers in the range, and the header at the next entry. That is not worthwhile if the range is a
         // single batch or is large, because most of the bytes would be records.
         let bytes = below.end.saturating_sub(below.start) + HEADER_BYTES as u64;
-        if self.is_single_batch(around, &below) || bytes > HEADERS_CHUNK_BYTES as u64 {
+        if self.is_single_batch(around, &below) || bytes > INTERVAL_READ_BYTES_MAX {
             return scan;
         }
         scan.expecting(bytes)

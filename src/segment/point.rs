@@ -8,6 +8,7 @@ use super::{Extent, Segment};
 use crate::error::Result;
 use crate::format::batch::HEADER_BYTES;
 use crate::format::check;
+use crate::format::offset_index::OffsetEntry;
 use crate::types::{Offset, to_usize};
 
 /// The maximum number of bytes that [`Segment::read_point`] reads.
@@ -36,21 +37,45 @@ impl Segment {
         buffer: &mut Vec<u8>,
     ) -> Result<Option<Point>> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
+        let below = around.below(extent.bytes);
+        // The estimates assume that every offset between the two entries takes the same number of bytes.
+        let low = around.floor.map_or(self.base_offset, |entry| entry.offset);
+        let high = around.ceiling.map_or(extent.limit, |entry| entry.offset);
+        let bytes_per_offset =
+            below.end.saturating_sub(below.start) / high.0.abs_diff(low.0).max(1);
+        let bytes_to =
+            |offset: Offset| bytes_per_offset.saturating_mul(offset.0.abs_diff(target.0));
+        let batch_bytes = batch_bytes as u64;
         // Start at the ceiling if its batch probably contains the target.
-        let (mut entry, range) = if let Some(above) = self.likely_range(&around, extent.bytes) {
-            (around.ceiling, above)
-        } else {
-            let below = around.below(extent.bytes);
-            // Start at the floor. Estimate how far towards the ceiling the target is, as if every offset took the same number of bytes. As
-            // a margin, add two batches, and then an eighth of the sum.
-            let low = around.floor.map_or(self.base_offset, |entry| entry.offset);
-            let high = around.ceiling.map_or(extent.limit, |entry| entry.offset);
-            let bytes_per_offset =
-                below.end.saturating_sub(below.start) / high.0.abs_diff(low.0).max(1) + 1;
-            let guess =
-                bytes_per_offset.saturating_mul(target.0.abs_diff(low.0)) + 2 * batch_bytes as u64;
-            (around.floor, below.start..below.start + guess + guess / 8)
-        };
+        let mut at_ceiling = self.likely_range(&around, extent.bytes);
+        if at_ceiling.is_none()
+            && bytes_to(high) + bytes_per_offset / 2 < batch_bytes
+            && let Some(above) = around.above(extent.bytes)
+        {
+            at_ceiling = Some(above.start..above.end.min(above.start + batch_bytes * 9 / 8));
+        }
+        if let Some(range) = at_ceiling
+            && let Some(point) =
+                self.read_point_from(around.ceiling, range, target, extent, buffer)?
+        {
+            return Ok(Some(point));
+        }
+        // Start at the floor. As a margin, add two batches and an eighth, but not the ceiling's batch.
+        let guess = (bytes_to(low) + 2 * batch_bytes) * 9 / 8;
+        let range = below.start..(below.start + guess).min(below.end);
+        self.read_point_from(around.floor, range, target, extent, buffer)
+    }
+
+    /// Reads `range` into `buffer`, and more if the batch of `target` ends after it. `entry` is the index entry for its first batch, or
+    /// `None` at the start of the segment.
+    fn read_point_from(
+        &self,
+        mut entry: Option<OffsetEntry>,
+        range: Range<u64>,
+        target: Offset,
+        extent: Extent,
+        buffer: &mut Vec<u8>,
+    ) -> Result<Option<Point>> {
         let rest_bytes = extent.bytes.saturating_sub(range.start);
         let mut wanted_bytes = to_usize(range.end.saturating_sub(range.start)).max(HEADER_BYTES);
         let mut buffered_bytes = 0;

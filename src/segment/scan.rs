@@ -24,7 +24,9 @@ use crate::types::{Offset, to_usize};
 /// The read size of a scan of whole batches. A larger batch is held in memory only if the caller asks for its bytes.
 const CHUNK_BYTES: usize = 1024 * 1024;
 /// The maximum read size of a scan of headers.
-pub(super) const HEADERS_CHUNK_BYTES: usize = 16 * 1024;
+const HEADERS_CHUNK_BYTES: usize = 64 * 1024;
+/// A scan of headers reads through batches of up to this size, which costs less than one system call for each.
+const READ_THROUGH_BYTES: u64 = 8 * 1024;
 /// The initial read size of a scan of headers. A lookup ends at one of the next few headers, and batches are often larger than this.
 const HEADERS_FIRST_BYTES: usize = 512;
 /// The factor by which the read size grows when the batches turn out to be small.
@@ -71,8 +73,8 @@ pub struct BatchScan {
     end: u64,
     /// The number of bytes that are read at a time.
     chunk_bytes: usize,
-    /// The limit to which `chunk_bytes` grows while headers are close together.
-    max_chunk_bytes: usize,
+    /// Whether the caller needs only headers. `chunk_bytes` then follows the distance between them.
+    reads_headers: bool,
     /// The first `buffered` bytes are the file's bytes from position `buffer_position` on. The rest is initialized space that later reads
     /// reuse.
     buffer: Vec<u8>,
@@ -93,7 +95,7 @@ impl BatchScan {
     #[must_use]
     pub fn headers(file: Arc<dyn File>, range: Range<u64>) -> Self {
         let mut scan = Self::reading(file, range, HEADERS_FIRST_BYTES);
-        scan.max_chunk_bytes = HEADERS_CHUNK_BYTES;
+        scan.reads_headers = true;
         scan
     }
 
@@ -121,7 +123,7 @@ impl BatchScan {
             position: range.start,
             end: range.end,
             chunk_bytes,
-            max_chunk_bytes: chunk_bytes,
+            reads_headers: false,
             buffer: Vec::new(),
             buffer_position: range.start,
             buffered: 0,
@@ -352,14 +354,15 @@ impl BatchScan {
             self.buffer.copy_within(from..self.buffered, 0);
             kept = self.buffered - from;
         }
-        // A read close to the previous one means that the batches are small, so larger reads save system calls. "Close" is at most one
-        // buffer length after the buffered bytes. An empty buffer means that there was no previous read to compare with.
-        let is_near = position <= self.buffer_position + 2 * self.buffered as u64;
-        if is_near && self.buffered > 0 {
-            self.chunk_bytes = self
-                .chunk_bytes
-                .saturating_mul(HEADERS_GROWTH)
-                .min(self.max_chunk_bytes);
+        // A read close to the previous one means that the batches are small, so larger reads save system calls. An empty buffer means
+        // that there was no previous read to compare with.
+        if self.reads_headers && self.buffered > 0 {
+            let skipped = position.abs_diff(self.buffer_position + self.buffered as u64);
+            self.chunk_bytes = if kept > 0 || skipped <= READ_THROUGH_BYTES {
+                (self.chunk_bytes * HEADERS_GROWTH).min(HEADERS_CHUNK_BYTES)
+            } else {
+                HEADERS_FIRST_BYTES
+            };
         }
         self.buffer_position = position;
         self.buffered = kept;

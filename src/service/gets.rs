@@ -52,15 +52,15 @@ impl Gets {
             if !Arc::ptr_eq(cursor.log(), log) || cursor.isolation() != isolation {
                 continue;
             }
-            if cursor.holds(offset) {
+            if cursor.holds(offset) || cursor.continues_at(offset) {
                 return Some(spare.remove(index));
             }
-            if finished.is_none() && !cursor.is_inside_batch() {
+            if finished.is_none() && !cursor.has_buffered_records() {
                 finished = Some(index);
             }
             oldest = Some(index);
         }
-        // A cursor inside a batch may belong to another reader that continues there. It is taken only if no more can be kept.
+        // A cursor that has read ahead may belong to another reader that continues there. It is taken only if no more can be kept.
         let is_full = spare.len() >= CURSORS_MAX || bytes_of(&spare) > BYTES_MAX / 2;
         let index = if is_full {
             finished.or(oldest)

@@ -142,6 +142,7 @@ fn a_get_with_a_used_cursor_equals_a_get_with_a_new_one() {
                 0 => world.any_offset(),
                 1 => world.log.start_offset(),
                 2 => (world.log.end_offset() + -10).max(Offset::ZERO),
+                3..18 => offset + 1,
                 _ => (offset + world.random.between(-2, 3)).max(Offset::ZERO),
             };
             let mut new = world.log.cursor(Offset::ZERO, options);

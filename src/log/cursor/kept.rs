@@ -1,4 +1,5 @@
 //! Lets a *get*, the read of one record by its offset, reuse the batch that the cursor has already read, verified and perhaps decompressed.
+//! A get of the offset at which the cursor continues reads ahead as a scan does, because more are likely to follow.
 //!
 //! The result must be the same as that of a new read. So the batch is reused only if the log has removed no record since it was read,
 //! and if the log start offset and the cursor's isolation still allow the record to be read.
@@ -16,11 +17,20 @@ impl Cursor {
         })
     }
 
+    /// Whether `offset` follows the last returned record, so that the cursor need not move for it.
+    pub(crate) fn continues_at(&self, offset: Offset) -> bool {
+        !self.decoded.is_empty() && self.position() == offset && !self.has_reported_end
+    }
+
     /// As [`Self::seek`], but without another read if the cursor holds the batch of `offset`. The caller reads at once, because the
     /// offset is checked now.
     pub(crate) fn seek_for_get(&mut self, offset: Offset) {
-        if !(self.holds(offset) && self.is_batch_current(offset) && self.move_within_batch(offset))
-        {
+        let is_there = if self.continues_at(offset) {
+            self.is_batch_current(offset)
+        } else {
+            self.holds(offset) && self.is_batch_current(offset) && self.move_within_batch(offset)
+        };
+        if !is_there {
             self.seek(offset);
         }
     }
@@ -38,9 +48,8 @@ impl Cursor {
         let (end, watermarks) = log.published.ends();
         let readable_upto = self.options.isolation.limit(end, watermarks);
         // The cursor continues with the rest of a batch without another check, so all of that must be readable.
-        let next_offset = self
-            .current
-            .map_or(offset.saturating_next(), |batch| batch.next_offset);
+        let batch_end = self.current.map_or(offset, |batch| batch.next_offset);
+        let next_offset = batch_end.max(offset.saturating_next());
         offset >= log.start_offset()
             && next_offset <= readable_upto
             && log.published.is_unchanged_since(self.truncations)

@@ -8,10 +8,10 @@ use klog::unstable::format::codec::Codec;
 use klog::unstable::io::read_file;
 use klog::{
     AppendOptions, CleanOptions, CreateOptions, CursorOptions, Log, Manager, Offset, ProducerId,
-    ReadOptions, Roll, TopicPartition,
+    ReadOptions, Roll, TimeTarget, TimestampMs, TopicPartition,
 };
 
-use super::counted::{Disk, append_one};
+use super::counted::{Disk, append_one, time_of};
 use crate::support::engine::{NOW, Rec, batch, builder, offsets, rec, segments, t0};
 use crate::support::producing::{aborted, queue, step};
 use crate::support::random::Random;
@@ -63,6 +63,77 @@ fn an_unchecked_view_of_any_size_reads_a_few_headers() {
             }
         }
     }
+}
+
+#[test]
+fn a_checked_view_reads_through_small_batches_and_skips_large_ones() {
+    for batch_records in [1, 10, 34, 100, 1000] {
+        let disk = Disk::new(100 * MIB);
+        let manager = disk.open_with(&KAFKAS_INTERVAL);
+        let log = t0(&manager);
+        grow(&log, 3 * MIB / 2, batch_records, Codec::None);
+        let (done, view) = disk.count(|| log.view(Offset(500), &ReadOptions::default()));
+        let view_bytes = view.unwrap().bytes().len() as u64;
+        assert!(view_bytes > 900_000);
+        let case = format!("batches of {batch_records}: {done}");
+        if batch_records < 100 {
+            assert!(done.reads <= 25, "{case}");
+        } else {
+            assert!(done.bytes_read <= view_bytes * 11 / 10, "{case}");
+        }
+    }
+}
+
+#[test]
+fn gets_in_order_of_single_records_read_ahead() {
+    let disk = Disk::new(100 * MIB);
+    let manager = disk.open_with(&KAFKAS_INTERVAL);
+    let log = t0(&manager);
+    grow(&log, MIB, 1, Codec::None);
+    let mut cursor = log.cursor(Offset::ZERO, CursorOptions::default());
+    let mut get = |offset| cursor.get(Offset(offset)).unwrap().unwrap().offset.0;
+    let (done, ()) = disk.count(|| (0..5000).for_each(|offset| assert_eq!(get(offset), offset)));
+    assert!(done.reads <= 20, "{done}");
+    // Others read a part of one index interval.
+    let scattered = (0..1000).map(|n| n * 2003 % 5000);
+    let (done, ()) = disk.count(|| scattered.for_each(|offset| assert_eq!(get(offset), offset)));
+    assert!(done.reads <= 1100 && done.bytes_read <= 2_000_000, "{done}");
+}
+
+#[test]
+fn the_first_lookup_by_time_reads_a_few_pages_of_a_large_index() {
+    let disk = Disk::new(100 * MIB);
+    let manager = disk.open();
+    (0..40_000).for_each(|n| append_one(&t0(&manager), n));
+    t0(&manager).roll().unwrap();
+    manager.close().unwrap();
+    let manager = disk.open();
+    let log = t0(&manager);
+    let target = TimeTarget::At(TimestampMs(time_of(12_345)));
+    let (done, found) = disk.count(|| log.offset_for_timestamp(target));
+    assert_eq!(found.unwrap().unwrap().offset, Offset(12_345));
+    // The two indexes have 800,000 bytes.
+    assert!(done.bytes_read <= 150_000, "{done}");
+}
+
+#[test]
+fn an_abort_and_a_committed_get_read_no_earlier_aborts() {
+    let disk = Disk::new(100 * MIB);
+    let manager = disk.open();
+    let log = t0(&manager);
+    let abort_and_get = |producer: i64| {
+        step(&format!("T {producer}/0 0+1")).append(&log).unwrap();
+        step(&format!("A {producer}/0 0")).append(&log).unwrap();
+        let offset = log.end_offset();
+        append_one(&log, producer);
+        let mut cursor = log.cursor(Offset::ZERO, CursorOptions::default());
+        assert!(cursor.get(offset).unwrap().is_some());
+        assert!(cursor.get(offset + -2).unwrap().is_none());
+    };
+    (1..1000).for_each(abort_and_get);
+    let (done, ()) = disk.count(|| (1000..1010).for_each(abort_and_get));
+    assert!(done.opens == 0 && done.bytes_read <= 20_000, "{done}");
+    assert_eq!(aborted(&log).len(), 1009);
 }
 
 #[test]
