@@ -46,6 +46,7 @@ mod stream;
 pub(crate) mod sync;
 pub mod thread;
 mod unmapped;
+mod view_access;
 mod wait_fd;
 mod watched;
 mod window;

@@ -4,12 +4,13 @@
 //! place: the pinned one loses its name, not its bytes. Pins count for the whole process, by which file it is, so that a
 //! manager that was opened later knows of those of an earlier one. Other processes do not (hard-cases.md HC42 (b)).
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::fmt;
 use std::ops::{Deref, Range};
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::RawFd;
 
 use super::fork::{PerProcess, forks};
+use super::view_access::ViewAccess;
 use super::{File, FileIdentity};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::Mutex;
@@ -26,20 +27,16 @@ pub enum PinMemory {
 
 /// Pinned bytes. They end with this.
 pub struct PinnedBytes {
-    memory: Memory,
+    /// The bytes, unless they are mapped.
+    copy: Vec<u8>,
     region: Option<Region>,
-}
-
-enum Memory {
-    Mapped(memmap2::Mmap),
-    Copied(Vec<u8>),
 }
 
 /// The same bytes in the file.
 struct Region {
-    fd: OwnedFd,
+    access: ViewAccess,
     position: u64,
-    /// Dropped with the descriptor: as long as that is open nothing else gets the file's number.
+    /// Dropped after the descriptor: as long as that is open nothing else gets the file's number.
     _pin: Pin,
 }
 
@@ -48,45 +45,38 @@ impl PinnedBytes {
     #[must_use]
     pub fn copied(bytes: Vec<u8>) -> Self {
         Self {
-            memory: Memory::Copied(bytes),
+            copy: bytes,
             region: None,
         }
     }
 
-    pub(super) fn mapped(map: memmap2::Mmap, fd: OwnedFd, position: u64, pin: Pin) -> Self {
+    /// The bytes at `position` of a file that has a descriptor. `copy` has them if `access` has not mapped them.
+    pub(super) fn in_file(access: ViewAccess, copy: Vec<u8>, position: u64, pin: Pin) -> Self {
         Self {
-            memory: Memory::Mapped(map),
+            copy,
             region: Some(Region {
-                fd,
+                access,
                 position,
                 _pin: pin,
             }),
         }
     }
 
-    /// As [`Self::copied`], of a file that has a descriptor.
-    pub(super) fn beside_file(bytes: Vec<u8>, fd: OwnedFd, position: u64, pin: Pin) -> Self {
-        Self {
-            memory: Memory::Copied(bytes),
-            region: Some(Region {
-                fd,
-                position,
-                _pin: pin,
-            }),
-        }
+    fn mapped(&self) -> Option<&[u8]> {
+        self.region.as_ref()?.access.mapped()
     }
 
     /// Whether the memory is the file's own pages.
     #[must_use]
     pub fn is_mapped(&self) -> bool {
-        matches!(self.memory, Memory::Mapped(_))
+        self.mapped().is_some()
     }
 
     /// A descriptor of the file and where in it the bytes begin; `None` if the file system has no descriptors.
     #[must_use]
     pub fn region(&self) -> Option<(RawFd, u64)> {
         let region = self.region.as_ref()?;
-        Some((region.fd.as_raw_fd(), region.position))
+        Some((region.access.raw_fd(), region.position))
     }
 }
 
@@ -94,10 +84,7 @@ impl Deref for PinnedBytes {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        match &self.memory {
-            Memory::Mapped(map) => map,
-            Memory::Copied(bytes) => bytes,
-        }
+        self.mapped().unwrap_or(&self.copy)
     }
 }
 
@@ -138,30 +125,25 @@ pub(super) fn cut_by_another(end: u64) -> Error {
     .as_cut_meanwhile()
 }
 
-/// Where the pinned stretches of a file end, with how many end there.
-type Ends = BTreeMap<u64, usize>;
+/// The device and the inode of a file, and the position up to which it is pinned.
+type PinKey = (u64, u64, u64);
 
-static PINS: PerProcess<Mutex<BTreeMap<(u64, u64), Ends>>> = PerProcess::new();
-
-fn key(identity: FileIdentity) -> (u64, u64) {
-    (identity.device, identity.inode)
-}
+/// The number of pins with each key.
+static PINS: PerProcess<Mutex<BTreeMap<PinKey, usize>>> = PerProcess::new();
 
 /// That bytes of a file up to `end` are pinned.
 pub(super) struct Pin {
-    file: (u64, u64),
-    end: u64,
+    key: PinKey,
     /// Identifies the process that pinned them. A forked child does not have its parent's pins.
     forks: u64,
 }
 
 impl Pin {
-    pub(super) fn new(identity: FileIdentity, end: u64) -> Self {
-        let file = key(identity);
-        *PINS.lock().entry(file).or_default().entry(end).or_default() += 1;
+    pub(super) fn new(file: FileIdentity, end: u64) -> Self {
+        let key = (file.device, file.inode, end);
+        *PINS.lock().entry(key).or_default() += 1;
         Self {
-            file,
-            end,
+            key,
             forks: forks(),
         }
     }
@@ -172,28 +154,21 @@ impl Drop for Pin {
         if forks() != self.forks {
             return;
         }
-        let mut pins = PINS.lock();
-        let Some(ends) = pins.get_mut(&self.file) else {
-            return;
-        };
-        if let Some(count) = ends.get_mut(&self.end) {
-            *count -= 1;
-            if *count == 0 {
-                ends.remove(&self.end);
+        if let Entry::Occupied(mut count) = PINS.lock().entry(self.key) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
             }
-        }
-        if ends.is_empty() {
-            pins.remove(&self.file);
         }
     }
 }
 
 /// Whether bytes of a file behind the first `len` are pinned.
-pub(super) fn is_pinned_beyond(identity: FileIdentity, len: u64) -> bool {
+pub(super) fn is_pinned_beyond(file: FileIdentity, len: u64) -> bool {
+    let key = |end| (file.device, file.inode, end);
     let pins = PINS.lock();
-    pins.get(&key(identity))
-        .and_then(|ends| ends.last_key_value())
-        .is_some_and(|(end, _)| *end > len)
+    let last = pins.range(key(0)..=key(u64::MAX)).next_back();
+    last.is_some_and(|(&(.., end), _)| end > len)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::ffi::CString;
 use std::fs;
 use std::io::{Seek, SeekFrom};
 use std::ops::Range;
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -16,6 +16,7 @@ use once_cell::race::OnceBox;
 use super::mapping::Permit;
 use super::pin::{self, Pin, PinMemory, PinnedBytes};
 use super::revoked::RevokedInChild;
+use super::view_access::{Spare, ViewAccess};
 use super::window::Window;
 use super::{
     DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Permissions,
@@ -38,8 +39,8 @@ struct RealFile {
     /// The name at opening, for messages.
     path: Box<Path>,
     window: Mutex<Option<Box<Window>>>,
-    /// The identity as of the first pin. It does not change while the file is open.
-    pinned_identity: OnceBox<FileIdentity>,
+    /// The identity, which does not change while the file is open, and the spare. Allocated by the first pin.
+    views: OnceBox<(FileIdentity, Arc<Spare>)>,
     _counted: descriptor::Counted,
 }
 
@@ -74,29 +75,28 @@ pub(super) fn identity_of(metadata: &fs::Metadata) -> FileIdentity {
 }
 
 impl RealFile {
-    /// Returns a descriptor for a view of `bytes` bytes, and the file's length.
+    /// Returns a descriptor for a view of `bytes` bytes.
     ///
     /// The descriptor has a file position of its own. If the file cannot be opened any more, for example because the process has dropped
     /// its privileges, it is a duplicate, which shares the position.
-    fn open_again(&self, identity: FileIdentity, bytes: u64) -> Result<(OwnedFd, u64)> {
+    fn open_again(&self, identity: FileIdentity, bytes: u64) -> Result<fs::File> {
         let open = |path: &Path| {
             let file = descriptor::open(None, path, libc::O_RDONLY).ok()?;
             let metadata = restart::fstat(&file).ok()?;
-            (identity_of(&metadata) == identity).then_some((file, metadata.len()))
+            (identity_of(&metadata) == identity).then_some(file)
         };
         // The file may have been renamed, replaced or removed since it was opened.
         let opened = open(&self.path).or_else(|| open(&platform::current_path(&self.file)?));
-        let Some((file, len)) = opened else {
+        let Some(file) = opened else {
             let duplicate = self.file.try_clone();
-            let duplicate = duplicate
-                .map_err(|e| Error::from_io("duplicate the descriptor of", &self.path, &e))?;
-            return Ok((duplicate.into(), self.len()?));
+            return duplicate
+                .map_err(|e| Error::from_io("duplicate the descriptor of", &self.path, &e));
         };
         // Read-ahead starts small for each new descriptor, so a consumer that catches up would wait for the disk twice as often.
         if bytes > READ_AHEAD_BYTES {
             platform::advise_sequential(&file);
         }
-        Ok((file.into(), len))
+        Ok(file)
     }
 }
 
@@ -214,22 +214,21 @@ impl File for RealFile {
             return Ok(PinnedBytes::copied(Vec::new()));
         }
         // A forked child keeps this descriptor and the mapping, because a view is valid until it is closed.
-        let identity = *self
-            .pinned_identity
-            .get_or_try_init(|| self.identity().map(Box::new))?;
+        let (identity, spare) = self.views.get_or_try_init(|| {
+            self.identity()
+                .map(|identity| Box::new((identity, Arc::default())))
+        })?;
         // Before the length is looked at: from now on nobody here cuts the file below the end.
-        let pin = Pin::new(identity, range.end);
-        let (fd, file_len) = self.open_again(identity, range.end - range.start)?;
-        if file_len < range.end {
+        let pin = Pin::new(*identity, range.end);
+        if self.refresh_len()? < range.end {
             return Err(pin::cut_by_another(range.end).in_file(&self.path));
         }
+        let open = || self.open_again(*identity, range.end - range.start);
+        let mut access = ViewAccess::take(spare, open)?;
         if memory == PinMemory::Mapped {
-            let len = to_usize(range.end - range.start);
-            let mut options = memmap2::MmapOptions::new();
-            options.offset(range.start).len(len);
-            // SAFETY: as in `map`; the pin keeps klog from cutting the file below the end of the mapping.
-            match unsafe { options.map(&*self.file) } {
-                Ok(map) => return Ok(PinnedBytes::mapped(map, fd, range.start, pin)),
+            // SAFETY: the file has the range, and the pin keeps klog from cutting it below its end.
+            match unsafe { access.map(&self.file, &range) } {
+                Ok(()) => return Ok(PinnedBytes::in_file(access, Vec::new(), range.start, pin)),
                 Err(e) if e.raw_os_error() == Some(libc::ENOMEM) => {
                     return Err(Error::from_io("map", &self.path, &e));
                 }
@@ -237,8 +236,8 @@ impl File for RealFile {
                 Err(_) => {}
             }
         }
-        let bytes = pin::read_range(self, range.clone())?;
-        Ok(PinnedBytes::beside_file(bytes, fd, range.start, pin))
+        let copy = pin::read_range(self, range.clone())?;
+        Ok(PinnedBytes::in_file(access, copy, range.start, pin))
     }
 
     fn is_pinned_beyond(&self, len: u64) -> Result<bool> {
@@ -291,7 +290,7 @@ impl FileSystem for RealFs {
                 .map_err(fail)?,
             path: path.into(),
             window: Mutex::default(),
-            pinned_identity: OnceBox::new(),
+            views: OnceBox::new(),
             _counted: descriptor::Counted::new(),
         };
         let held = file.len()?;
@@ -323,7 +322,7 @@ impl FileSystem for RealFs {
             file,
             path: path.into(),
             window: Mutex::default(),
-            pinned_identity: OnceBox::new(),
+            views: OnceBox::new(),
             _counted: descriptor::Counted::new(),
         }))
     }

@@ -116,21 +116,33 @@ pub(super) struct RevokedInChild<T> {
 }
 
 impl<T: Revocable> RevokedInChild<T> {
+    /// Takes a resource that a child has been allowed to keep until now.
+    pub(super) fn of(value: T) -> Self {
+        let slot = lock(&TABLE).insert(value.resource());
+        Self {
+            value: ManuallyDrop::new(value),
+            slot,
+            forks: forks(),
+        }
+    }
+
     /// Runs `acquire`, which must not create or drop another value of this type.
     pub(super) fn new(acquire: impl FnOnce() -> io::Result<T>) -> io::Result<Self> {
         watch_forks();
         let _change = Change::begin();
-        let value = acquire()?;
-        let slot = lock(&TABLE).insert(value.resource());
-        Ok(Self {
-            value: ManuallyDrop::new(value),
-            slot,
-            forks: forks(),
-        })
+        acquire().map(Self::of)
     }
 }
 
 impl<T> RevokedInChild<T> {
+    /// Lets a forked child keep it again. It must not be revoked already.
+    pub(super) fn into_inner(self) -> T {
+        let mut this = ManuallyDrop::new(self);
+        lock(&TABLE).remove(this.slot);
+        // SAFETY: `this` is neither used nor dropped after this.
+        unsafe { ManuallyDrop::take(&mut this.value) }
+    }
+
     /// Whether this process is a forked child of the one that acquired it.
     #[inline]
     pub(super) fn is_revoked(&self) -> bool {

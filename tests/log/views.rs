@@ -5,6 +5,7 @@
     clippy::disallowed_methods,
     clippy::cast_sign_loss,
     clippy::cast_possible_truncation,
+    clippy::cast_possible_wrap,
     reason = "a failure fails the test"
 )]
 
@@ -191,6 +192,45 @@ fn a_view_outlives_retention_deletion_and_the_close_of_everything() {
     std::fs::remove_dir_all(home.dir.join("t-0")).unwrap();
     first.check();
     last.check();
+}
+
+/// Counts the descriptors and the mappings of this process that are of the first segment.
+fn descriptors_and_mappings(home: &Home) -> (usize, usize) {
+    let segment = home.path("00000000000000000000.log");
+    let segment = segment.to_str().unwrap();
+    let targets = std::fs::read_dir("/proc/self/fd").unwrap();
+    let targets = targets.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
+    let descriptors = targets.filter(|target| target.to_string_lossy().starts_with(segment));
+    let maps = std::fs::read_to_string("/proc/self/maps").unwrap();
+    (descriptors.count(), maps.matches(segment).count())
+}
+
+#[test]
+fn views_leave_one_descriptor_and_mapping_which_end_with_their_file() {
+    let home = Home::new();
+    let manager = home.open();
+    let log = t0(&manager);
+    for n in 0..200 {
+        // The file outgrows the mappings of earlier views.
+        append(&log, &[rec(NOW, "k", &"v".repeat(n * 50))]);
+        let held = [0, n as i64, n as i64 / 2].map(|start| Held::new(&log, start));
+        held.iter().for_each(Held::check);
+        assert_eq!(batches(&held[1].view), [n as i64]);
+    }
+    assert_eq!(descriptors_and_mappings(&home), (2, 1));
+
+    // The mapping that is left covers bytes that a truncation removes, and that other records replace.
+    manager.truncate_to(&log, Offset(3)).unwrap();
+    append(&log, &[rec(NOW, "k", "new")]);
+    assert_eq!(batches(&view(&log, 0)), [0, 1, 2, 3]);
+    Held::new(&log, 3).check();
+
+    let last = Held::new(&log, 0);
+    drop(view(&log, 0));
+    manager.close().unwrap();
+    assert_eq!(descriptors_and_mappings(&home), (1, 1));
+    drop(last);
+    assert_eq!(descriptors_and_mappings(&home), (0, 0));
 }
 
 #[test]

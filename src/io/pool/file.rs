@@ -124,6 +124,10 @@ impl File for PooledFile {
     }
 
     fn ready(&self) -> Result<()> {
+        // A dirty file is not closed before its sync, and the write that made it dirty has made room for it.
+        if self.slot.is_dirty.load(Ordering::SeqCst) {
+            return Ok(());
+        }
         self.with_writable(|_| Ok(()))
     }
 
