@@ -50,7 +50,7 @@ type CleanResult struct {
 	MapSlotsUsed      uint64
 	Elapsed           time.Duration
 	Throttled         time.Duration
-	FirstDirtyOffset  int64 // -1 over all logs, or if there was nothing to clean
+	FirstDirtyOffset  int64 // -1 over all logs, or if no pass has cleaned the log since the last call
 }
 
 // CleanPhase is the phase of a cleaner pass.

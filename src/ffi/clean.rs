@@ -58,11 +58,13 @@ pub unsafe extern "C" fn klog_clean(
         };
         let started = SystemClock.monotonic();
         let in_time = go_on(options.cancel, options.timeout_ms)?;
-        let passes = handles::with_manager(call, manager, Access::Change, |open| {
-            run(&open.manager, named.as_ref(), &options, &in_time)
+        let (passes, end) = handles::with_manager(call, manager, Access::Change, |open| {
+            let passes = run(&open.manager, named.as_ref(), &options, &in_time)?;
+            let end = named.and_then(|log| new_first_dirty(&open.manager, &log, &passes, &options));
+            Ok((passes, end))
         })?;
         if !out.is_null() {
-            copy_growable(out, result_of(&passes, named.is_some(), started));
+            copy_growable(out, result_of(&passes, end, started));
         }
         match passes.into_iter().find_map(|pass| pass.outcome.err()) {
             Some(first) => Err(first),
@@ -170,10 +172,29 @@ fn run(
     Ok(passes)
 }
 
-fn result_of(passes: &[CleanedLog], is_named: bool, started: TimestampMs) -> klog_clean_result {
+/// A background pass counts like the call's own. Otherwise a program that cleans until it reaches the log end would
+/// never stop, once the background cleaner has done the rest.
+fn new_first_dirty(
+    manager: &Manager,
+    log: &Log,
+    passes: &[CleanedLog],
+    options: &klog_clean_options,
+) -> Option<Offset> {
+    let has_moved = options.flags & KLOG_DRY_RUN == 0 && log.swap_unreported_pass(false);
+    match passes.last() {
+        Some(pass) => pass.outcome.as_ref().ok().map(|cleaned| cleaned.end),
+        None if has_moved => manager.first_dirty_offset(log),
+        None => None,
+    }
+}
+
+fn result_of(
+    passes: &[CleanedLog],
+    end: Option<Offset>,
+    started: TimestampMs,
+) -> klog_clean_result {
     let stats = total(passes);
     let done = passes.iter().filter_map(|pass| pass.outcome.as_ref().ok());
-    let end = done.clone().next_back().filter(|_| is_named);
     let elapsed_ms = SystemClock.monotonic().0.saturating_sub(started.0);
     klog_clean_result {
         struct_size: 0,
@@ -192,7 +213,7 @@ fn result_of(passes: &[CleanedLog], is_named: bool, started: TimestampMs) -> klo
         map_slots_used: stats.map_keys,
         elapsed_ms: u64::try_from(elapsed_ms).unwrap_or(0),
         throttled_ms: stats.throttled_ms,
-        first_dirty_offset: end.map_or(-1, |cleaned| cleaned.end.0),
+        first_dirty_offset: end.map_or(-1, |end| end.0),
         reserved: [0; 4],
     }
 }

@@ -7,7 +7,7 @@
 //! at a different moment. A counter may lag, so no decision about the log is ever based on one.
 
 use std::ops::AddAssign;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::AppendResult;
 use crate::error::{Error, ErrorKind};
@@ -28,6 +28,8 @@ pub(crate) struct LogCounters {
     invalid_offset_or_sequence: AtomicU64,
     unread_deleted: AtomicU64,
     retention_percent: AtomicU64,
+    /// Whether the cleaner has completed a pass since the last `klog_clean` of this log.
+    pub(super) has_unreported_pass: AtomicBool,
     bytes_out: AtomicU64,
     _padding: [u64; 7],
 }

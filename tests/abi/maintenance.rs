@@ -249,6 +249,14 @@ fn a_log_is_compacted_when_it_is_asked_for_or_by_ticks() {
             ok(|e| unsafe { klog_clean(owner, nobody, &raw const all, &raw mut result, e) });
             assert_eq!(result.logs_cleaned, 1);
         }
+        // A program that cleans until it reaches the log end learns of that pass, and one that cleans until -1 stops too.
+        for expected in [end_offset(c), -1] {
+            ok(|e| unsafe { klog_clean(owner, c, null(), &raw mut result, e) });
+            assert_eq!(
+                (result.logs_cleaned, result.first_dirty_offset),
+                (0, expected)
+            );
+        }
         ok(|e| unsafe { klog_clean_await(c, 7 + 3 * round, 0, none, e) });
     }
     close(owner);

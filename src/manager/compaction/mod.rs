@@ -447,6 +447,9 @@ impl Compaction {
             Some(end) if !work.watch().is_aborted() => self.store_checkpoint(log, end, persist),
             _ => Ok(()),
         };
+        if outcome.is_ok() {
+            log.swap_unreported_pass(true);
+        }
         let stored = work.end().and(stored);
         let cleaned = outcome?;
         stored?;

@@ -164,7 +164,7 @@ public final class CleanResult {
     }
 
     /**
-     * The new first dirty offset; -1 if no log was given or there was nothing to compact.
+     * The new first dirty offset; -1 if no log was given or no pass has compacted it since the last call.
      *
      * @return the new first dirty offset
      */
