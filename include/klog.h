@@ -1569,6 +1569,12 @@ klog_status klog_read(klog_log log,
 #define KLOG_READ_UNCHECKED 32
 
 /**
+ * klog_cursor_next_packed: entries may have the positions of their key and value in place of a copy
+ * (docs/reference/format.md). This is for bindings; klog_pack.h does not read such entries.
+ */
+#define KLOG_READ_IN_PLACE 64
+
+/**
  * klog_read_result.flags: the first batch is larger than max_bytes.
  */
 #define KLOG_READF_FIRST_INCOMPLETE 1
@@ -1714,7 +1720,8 @@ typedef struct {
      */
     uint64_t throttled_ms;
     /**
-     * The new first dirty offset; -1 if no log was given or there was nothing to compact.
+     * The new first dirty offset; -1 if no log was given, or neither this call nor a pass since the last one has
+     * compacted it.
      */
     int64_t first_dirty_offset;
     /**
@@ -3159,6 +3166,27 @@ klog_status klog_append_packed(klog_log log,
                                klog_error *err);
 
 /**
+ * Like klog_append_packed, but takes count packed buffers that follow each other, and appends each as a batch of its own.
+ * They share one write and one sync, so a binding can combine the appends of many callers. A failed call appends none.
+ * results receives one result for each.
+ *
+ * A count of 0, a buffer without records, a producer, another origin than the client, KLOG_APPEND_NONBLOCK,
+ * KLOG_APPEND_IF_LOG_END and record_errors return KLOG_ERR_INVALID_ARGUMENT.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). packed and results are required; opts and err are nullable. Each element of results must have been
+ * initialised with KLOG_INIT.
+ */
+KLOG_NODISCARD
+klog_status klog_append_each_packed(klog_log log,
+                                    const void *packed,
+                                    size_t len,
+                                    const klog_append_options *opts,
+                                    klog_append_result *results,
+                                    size_t count,
+                                    klog_error *err);
+
+/**
  * Appends encoded record batches. The input is not modified. If it ends inside a batch, the call appends nothing and
  * returns KLOG_ERR_CORRUPT_MESSAGE. KLOG_ORIGIN_REPLICATION ignores such a batch instead. If there is nothing to
  * append, the call returns KLOG_OK with the offsets -1.
@@ -3867,6 +3895,7 @@ klog_status klog_cursor_resume(klog_log log,
  * buffer size that the record needs; if cap is less, returns KLOG_ERR_BUFFER_TOO_SMALL.
  *
  * The manager keeps the batches of its last 16 gets, up to 8 MiB, so another get from one of them needs no I/O.
+ * Gets of consecutive offsets read ahead, as a cursor does.
  *
  * Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf may be null with cap 0; record, needed and err are
  * nullable.
@@ -6170,7 +6199,7 @@ klog_status klog_abi_check(uint32_t abi,
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 7994421250421671471
+#define KLOG_LAYOUT_HASH 3569260965609634521
 
 /* ==============================================================================================================
  * 27. Statuses and error flags

@@ -158,6 +158,14 @@ const batchKept = 1 << 20
 // Append appends records atomically as one batch; a failed call changes nothing. Error.Refused lists invalid records.
 // Appending no records succeeds with offsets of -1.
 func (l *Log) Append(records []Record, opts *AppendOptions) (result AppendResult, err error) {
+	if l.groupCommit.shouldQueue(opts) && isSmall(records) {
+		b := pooledBatch(records)
+		place := l.groupCommit.enqueue(b)
+		releaseBatch(b)
+		if isDone, err := l.awaitWrite(place, &result); isDone {
+			return result, err
+		}
+	}
 	err = l.append(opts, &result, func(durability Durability) error {
 		// A caller that waits for a shared flush holds no batch.
 		b := pooledBatch(records)
@@ -188,6 +196,11 @@ const refusedKept = 32
 
 // AppendBatch is like Append, but takes a reusable Batch, which it does not modify.
 func (l *Log) AppendBatch(b *Batch, opts *AppendOptions) (result AppendResult, err error) {
+	if l.groupCommit.shouldQueue(opts) {
+		if isDone, err := l.awaitWrite(l.groupCommit.enqueue(b), &result); isDone {
+			return result, err
+		}
+	}
 	err = l.append(opts, &result, func(durability Durability) error { return l.appendPacked(b.packed(), opts, durability, &result) })
 	return result, err
 }

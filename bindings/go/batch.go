@@ -13,6 +13,7 @@ const (
 	entryHead       = 48
 	kindRecord      = 1
 	kindBatch       = 2
+	inPlace         = 1 << 5
 	batchEntry      = 72
 	hasKey          = 1 << 0
 	hasValue        = 1 << 1

@@ -61,13 +61,20 @@ func (l *Log) Cursor(from int64, opts *ReadOptions) (*Cursor, error) {
 // cursor opens a cursor with this buffer, or with a new one.
 func (l *Log) cursor(from int64, opts *ReadOptions, buf []byte) (*Cursor, error) {
 	defer runtime.KeepAlive(l)
-	with := opts.c()
+	with := opts.forCursor()
 	err := cError()
 	var c C.klog_cursor
 	if status := C.klog_cursor_open(l.c, C.int64_t(from), &with, &c, &err); status != C.KLOG_OK {
 		return nil, l.failed(status, &err)
 	}
 	return l.newCursor(c, from, opts, buf), nil
+}
+
+// forCursor lets the library read into the cursor's buffer, which saves copying the keys and values.
+func (o *ReadOptions) forCursor() C.klog_read_options {
+	c := o.c()
+	c.flags |= C.KLOG_READ_IN_PLACE
+	return c
 }
 
 func (l *Log) newCursor(c C.klog_cursor, from int64, opts *ReadOptions, buf []byte) *Cursor {
@@ -171,7 +178,8 @@ func (c *Cursor) fill(ctx context.Context) error {
 				return err
 			}
 		case C.KLOG_ERR_BUFFER_TOO_SMALL:
-			c.buf = make([]byte, max(int(c.result.bytes_needed), 2*len(c.buf)))
+			// With the margin, the next record of this size can be read in place.
+			c.buf = make([]byte, max(int(c.result.bytes_needed)+bufferAtFirst/2, 2*len(c.buf)))
 		default:
 			if !c.isTruncation(status) {
 				return c.log.failed(status, &c.err)
@@ -271,21 +279,27 @@ func (c *Cursor) SeekTail(count uint64) error {
 // next iteration; use Record.Clone to keep it. Iteration continues after the error of a corrupt batch or a
 // truncation, and stops when ctx is done or the cursor cannot read any further.
 func (c *Cursor) All(ctx context.Context) iter.Seq2[Record, error] {
-	return func(yield func(Record, error) bool) {
-		for {
-			record, err := c.Next(ctx)
-			if err == io.EOF {
+	return func(yield func(Record, error) bool) { c.each(ctx, false, yield) }
+}
+
+// each is the loop of All. With copies, it yields records that the caller may keep.
+func (c *Cursor) each(ctx context.Context, copies bool, yield func(Record, error) bool) {
+	for {
+		record, err := c.Next(ctx)
+		if err == io.EOF {
+			return
+		}
+		if err != nil {
+			if !yield(Record{}, err) || !goesOn(err) {
 				return
 			}
-			if err != nil {
-				if !yield(Record{}, err) || !goesOn(err) {
-					return
-				}
-				continue
-			}
-			if !yield(*record, nil) {
-				return
-			}
+			continue
+		}
+		if copies {
+			record.detach()
+		}
+		if !yield(*record, nil) {
+			return
 		}
 	}
 }
@@ -325,7 +339,7 @@ var buffers = sync.Pool{New: func() any {
 //		fmt.Println(record.Offset, string(record.Value))
 //	}
 func (l *Log) Records(ctx context.Context, from int64) iter.Seq2[Record, error] {
-	return l.records(ctx, from, nil)
+	return l.records(ctx, from, nil, false)
 }
 
 // Follow is like Records, but waits for new records at the log end. It ends with an error when ctx is done or the log
@@ -338,10 +352,10 @@ func (l *Log) Records(ctx context.Context, from int64) iter.Seq2[Record, error] 
 //		...
 //	}
 func (l *Log) Follow(ctx context.Context, from int64) iter.Seq2[Record, error] {
-	return l.records(ctx, from, &ReadOptions{Follow: true})
+	return l.records(ctx, from, &ReadOptions{Follow: true}, false)
 }
 
-func (l *Log) records(ctx context.Context, from int64, opts *ReadOptions) iter.Seq2[Record, error] {
+func (l *Log) records(ctx context.Context, from int64, opts *ReadOptions, copies bool) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		buf := buffers.Get().(*[]byte)
 		cursor, err := l.cursor(from, opts, *buf)
@@ -357,6 +371,6 @@ func (l *Log) records(ctx context.Context, from int64, opts *ReadOptions) iter.S
 				buffers.Put(buf)
 			}
 		}()
-		cursor.All(ctx)(yield)
+		cursor.each(ctx, copies, yield)
 	}
 }

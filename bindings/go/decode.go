@@ -68,7 +68,19 @@ func (d *decoder) next(r *Record) error {
 		keyLen := uint64(binary.LittleEndian.Uint32(head[24:]))
 		valueLen := uint64(binary.LittleEndian.Uint32(head[28:]))
 		headerLen := uint64(binary.LittleEndian.Uint32(head[32:]))
-		if entryHead+keyLen+valueLen+headerLen > size {
+		// The key and the value are in fields, and the headers in the entry.
+		fields := entry
+		key := uint64(entryHead)
+		value := key + keyLen
+		headers := value + valueLen
+		if head[5]&inPlace != 0 && size >= entryHead+8 {
+			fields = d.buf
+			key = uint64(binary.LittleEndian.Uint32(entry[entryHead:]))
+			value = uint64(binary.LittleEndian.Uint32(entry[entryHead+4:]))
+			headers = entryHead + 8
+		}
+		keyEnd, valueEnd := key+keyLen, value+valueLen
+		if max(keyEnd, valueEnd) > uint64(len(fields)) || headers+headerLen > size {
 			d.left = 0
 			return malformed(at, "a field leaves its entry")
 		}
@@ -76,15 +88,13 @@ func (d *decoder) next(r *Record) error {
 		r.Timestamp = time.UnixMilli(int64(binary.LittleEndian.Uint64(head[16:])))
 		r.LeaderEpoch = int32(binary.LittleEndian.Uint32(head[40:]))
 		r.Sequence = int32(binary.LittleEndian.Uint32(head[44:]))
-		r.Attrs = Attrs(head[5]) &^ (hasKey | hasValue)
-		value := entryHead + keyLen
-		headers := value + valueLen
+		r.Attrs = Attrs(head[5]) &^ (hasKey | hasValue | inPlace)
 		var keyBytes, valueBytes []byte
 		if head[5]&hasKey != 0 {
-			keyBytes = entry[entryHead:value:value]
+			keyBytes = fields[key:keyEnd:keyEnd]
 		}
 		if head[5]&hasValue != 0 {
-			valueBytes = entry[value:headers:headers]
+			valueBytes = fields[value:valueEnd:valueEnd]
 		}
 		r.Key, r.Value = keyBytes, valueBytes
 		r.Headers = r.Headers[:0]

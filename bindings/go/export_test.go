@@ -65,6 +65,25 @@ func HoldFlushes(l *Log) (release func()) {
 // SyncingCallers is how many flushes and synced appends of a log are running, after HoldFlushes.
 func SyncingCallers(l *Log) int { return int(l.groupCommit.callers.Load()) - maxDirectSyncs }
 
+// QueuedAppends is how many appends have joined the next shared write.
+func QueuedAppends(l *Log) int {
+	l.groupCommit.mu.Lock()
+	defer l.groupCommit.mu.Unlock()
+	if l.groupCommit.nextWrite == nil {
+		return 0
+	}
+	return l.groupCommit.nextWrite.members
+}
+
+// HasRunningAppends reports whether a Close of the log would wait for an append.
+func HasRunningAppends(l *Log) bool {
+	if !l.closing.TryLock() {
+		return true
+	}
+	l.closing.Unlock()
+	return false
+}
+
 // IsClosing reports whether a Close of the log or its manager waits for appends.
 func IsClosing(l *Log) bool {
 	for _, closing := range []*sync.RWMutex{&l.closing, &l.manager.closing} {

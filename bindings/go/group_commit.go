@@ -14,7 +14,7 @@ import (
 // with more, the other goroutines would often not run in time to join a sync.
 const maxDirectSyncs = 1
 
-// groupCommit lets further callers share a flush while they wait in Go.
+// groupCommit lets further callers share a flush while they wait in Go. Small appends also share a write (append_queue.go).
 //
 // It belongs to a Log, not to a partition: after a deletion, two Logs of one name may be different logs. It waits only on
 // mutexes, which goroutines in and outside of a synctest bubble may share.
@@ -33,6 +33,8 @@ type groupCommit struct {
 	mu       sync.Mutex
 	// next is the flush that callers may join, or nil. It has not started, so it covers all that they have appended.
 	next *sharedFlush
+	// nextWrite is the write that small appends may join, or nil. It shares the lock flushing with the flushes.
+	nextWrite *sharedWrite
 }
 
 type sharedFlush struct {

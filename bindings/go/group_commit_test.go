@@ -16,7 +16,8 @@ import (
 )
 
 var (
-	synced    = &klog.AppendOptions{Durability: klog.Fsync}
+	// With a second option, a small append does not join a shared write. It appends at once, and shares only the flush.
+	synced    = &klog.AppendOptions{Durability: klog.Fsync, Compression: klog.CompressionNone}
 	oneRecord = []klog.Record{record("k", "v")}
 )
 

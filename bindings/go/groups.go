@@ -29,7 +29,7 @@ const (
 func (l *Log) Resume(group string, reset Reset, opts *ReadOptions) (*Cursor, error) {
 	defer runtime.KeepAlive(l)
 	at, size := chars(group)
-	with := opts.c()
+	with := opts.forCursor()
 	err := cError()
 	var c C.klog_cursor
 	if status := C.klog_cursor_resume(l.c, at, size, C.uint32_t(reset), &with, &c, &err); status != C.KLOG_OK {

@@ -1,9 +1,6 @@
 package klog
 
-import (
-	"bytes"
-	"time"
-)
+import "time"
 
 // Record is a Kafka record. A nil Key means no key, and a nil Value is a tombstone. Empty slices differ from nil.
 type Record struct {
@@ -47,12 +44,28 @@ var NoTimestamp = time.UnixMilli(-1)
 // Clone returns a deep copy. Records that were read point into a reused buffer.
 func (r *Record) Clone() Record {
 	clone := *r
-	clone.Key, clone.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
-	if r.Headers != nil {
-		clone.Headers = make([]Header, len(r.Headers))
-		for i, header := range r.Headers {
-			clone.Headers[i] = Header{header.Key, bytes.Clone(header.Value)}
-		}
-	}
+	clone.detach()
 	return clone
+}
+
+// detach replaces the key, the value and the headers with copies.
+func (r *Record) detach() {
+	r.Key, r.Value = copyOf(r.Key), copyOf(r.Value)
+	if r.Headers != nil {
+		headers := make([]Header, len(r.Headers))
+		for i, header := range r.Headers {
+			headers[i] = Header{header.Key, copyOf(header.Value)}
+		}
+		r.Headers = headers
+	}
+}
+
+// copyOf is bytes.Clone without spare capacity, which makes the allocation of a short key much cheaper.
+func copyOf(bytes []byte) []byte {
+	if bytes == nil {
+		return nil
+	}
+	own := make([]byte, len(bytes))
+	copy(own, bytes)
+	return own
 }

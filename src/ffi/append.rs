@@ -4,7 +4,7 @@ use std::ffi::c_void;
 
 use super::args::{
     array, array_mut, bytes, check_flags, check_int_len, check_output, check_required,
-    check_reserved, copy_growable, read_input, size,
+    check_reserved, copy_growable, growable_size, read_input, size,
 };
 use super::constants::*;
 use super::guard::{Call, guard, panic_if_told};
@@ -120,6 +120,69 @@ pub unsafe extern "C" fn klog_append_packed(
                 open.log.append_records(builder, now, prepared.context())
             });
             prepared.give(out, appended)
+        })
+    })
+}
+
+/// Like klog_append_packed, but takes count packed buffers that follow each other, and appends each as a batch of its own.
+/// They share one write and one sync, so a binding can combine the appends of many callers. A failed call appends none.
+/// results receives one result for each.
+///
+/// A count of 0, a buffer without records, a producer, another origin than the client, KLOG_APPEND_NONBLOCK,
+/// KLOG_APPEND_IF_LOG_END and record_errors return KLOG_ERR_INVALID_ARGUMENT.
+///
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+/// disk I/O). packed and results are required; opts and err are nullable. Each element of results must have been
+/// initialised with KLOG_INIT.
+#[unsafe(no_mangle)]
+#[must_use]
+pub unsafe extern "C" fn klog_append_each_packed(
+    log: klog_log,
+    packed: *const c_void,
+    len: usize,
+    opts: *const klog_append_options,
+    results: *mut klog_append_result,
+    count: usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_append_each_packed", err, |call| {
+        check_required(packed, "packed")?;
+        let mut rest = bytes(packed, len, "packed")?;
+        check_output(results, "results")?;
+        // A later header may have larger results.
+        let stride = growable_size(results) as usize;
+        let result_at = |index| results.wrapping_byte_add(index * stride);
+        let options = super::many::shared_options(&read_input(opts)?)?;
+        if count == 0
+            || count > len
+            || options.producer.is_some()
+            || options.origin != Origin::Client
+        {
+            return Err(Error::invalid_argument(
+                "expected at least one packed buffer, from a client without a producer; append others one at a time",
+            ));
+        }
+        for index in 1..count {
+            check_output(result_at(index), "results")?;
+        }
+        handles::with_log(call, log, Access::Change, |open| {
+            let now = open.log.now();
+            let mut add_records = |builder: &mut BatchBuilder| {
+                let mut reader = PackedReader::new(rest)?;
+                rest = rest.get(reader.total_bytes()..).unwrap_or_default();
+                if reader.entries_left() == 0 {
+                    return Err(Error::invalid_argument("a packed buffer has no records"));
+                }
+                push_packed(builder, &mut reader, &open.log, now)
+            };
+            let appended = with_builder(|builder| {
+                open.log
+                    .append_each(count, builder, &mut add_records, now, &options)
+            })?;
+            for (index, result) in appended.enumerate() {
+                give_result(result_at(index), &result, 0);
+            }
+            Ok(())
         })
     })
 }

@@ -171,6 +171,9 @@ pub const KLOG_READ_HAS_EPOCH: u32 = 16;
 /// same for any size. The view may contain a corrupt range, so its reader must validate the batches, and continue
 /// after its last valid one instead of at next_offset.
 pub const KLOG_READ_UNCHECKED: u32 = 32;
+/// klog_cursor_next_packed: entries may have the positions of their key and value in place of a copy
+/// (docs/reference/format.md). This is for bindings; klog_pack.h does not read such entries.
+pub const KLOG_READ_IN_PLACE: u32 = 64;
 
 /// As the offset of a cursor, klog_read, klog_view_open or klog_aborted_txns: the log start offset.
 pub const KLOG_OFFSET_EARLIEST: i64 = -101;

@@ -18,8 +18,8 @@ use super::types::{
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{BatchHeader, TimestampType};
 use crate::format::packed::{BATCH_ENTRY_BYTES, HEAD_BYTES, PackedWriter};
-use crate::format::record::{Header, Record};
-use crate::log::{ControlRecords, Cursor, CursorOptions, Isolation, RecordSlice};
+use crate::format::record::{BatchFacts, Header, Record, RecordParts};
+use crate::log::{ControlRecords, Cursor, CursorOptions, Isolation, RecordSink, RecordSlice};
 use crate::service::{Ending, next_records_waiting};
 use crate::types::{Offset, to_usize};
 
@@ -72,7 +72,10 @@ pub(super) fn open_cursor(
     check_required(out, "out")?;
     let made = (|| {
         let options = read_input(opts)?;
-        check_read_options(&options, KLOG_READ_CONTROL | KLOG_READ_BATCH_INFO)?;
+        check_read_options(
+            &options,
+            KLOG_READ_CONTROL | KLOG_READ_BATCH_INFO | KLOG_READ_IN_PLACE,
+        )?;
         let waits = Waits::new(&options)?;
         handles::with_log(call, log, Access::Look, |open| {
             open.log.check_open()?;
@@ -98,6 +101,9 @@ pub(super) fn open_cursor(
                 log: Arc::clone(&open.log),
                 max_records,
                 batches: (options.flags & KLOG_READ_BATCH_INFO != 0).then(ToldBatches::default),
+                // With a limit on the records, most of such a read would be dropped.
+                allows_in_place: options.flags & KLOG_READ_IN_PLACE != 0
+                    && max_records >= PACKED_RECORDS_MAX,
                 waits,
                 epoch: expected_epoch(&options),
                 headers: Vec::new(),
@@ -140,6 +146,15 @@ pub unsafe extern "C" fn klog_cursor_next(
         handles::with_cursor(call, cursor, |open, ending| {
             open.log.check_open()?;
             let max = places.len().min(open.max_records);
+            if open.waits.is_none() {
+                check_call(open, ending)?;
+                let mut sink = Lending { places, count: 0 };
+                let taken = open.cursor.take_plain_batches(&mut sink, max);
+                if let Some(taken) = taken.inspect_err(|e| note_failure(open, out, e))? {
+                    let first = taken.first_offset.map(|offset| offset.0);
+                    return finish(open, out, taken.count, first, 0);
+                }
+            }
             take(open, ending, out, max)?;
             let given = open.cursor.given_last();
             let unused = lend_header(Header {
@@ -152,6 +167,43 @@ pub unsafe extern "C" fn klog_cursor_next(
             finish(open, out, count, first, 0)
         })
     })
+}
+
+/// Fills the caller's array with the records of plain batches. Those with headers are left to [`lend_all`].
+struct Lending<'p> {
+    places: &'p mut [klog_record],
+    count: usize,
+}
+
+impl RecordSink for Lending<'_> {
+    type Mark = usize;
+
+    #[inline]
+    fn push(&mut self, parts: &RecordParts, source: &[u8], _: usize, facts: BatchFacts) -> bool {
+        match self.places.get_mut(self.count) {
+            Some(place) if parts.header_count() == 0 => {
+                *place = lend(&parts.of(source, &facts), &[]);
+                self.count += 1;
+                true
+            }
+            _ => false,
+        }
+    }
+
+    fn mark(&self) -> usize {
+        self.count
+    }
+
+    fn rewind(&mut self, mark: usize) {
+        self.count = mark;
+    }
+}
+
+/// Fails if the leader epoch has changed, or the call is cancelled.
+#[inline]
+fn check_call(open: &OpenCursor, ending: &Ending) -> Result<()> {
+    open.log.check_leader_epoch(open.epoch)?;
+    open.waits.patience()?.ended_by(ending).check()
 }
 
 /// Fills `places` with the records, whose headers point into `headers`. That has one place for each header.
@@ -210,9 +262,10 @@ pub unsafe extern "C" fn klog_cursor_next_packed(
                 && open.batches.is_none()
                 && open.waits.is_none()
             {
-                open.log.check_leader_epoch(open.epoch)?;
-                open.waits.patience()?.ended_by(ending).check()?;
-                let packed = open.cursor.pack_plain_batches(&mut writer, max);
+                check_call(open, ending)?;
+                let packed = open
+                    .cursor
+                    .pack_plain_batches(&mut writer, max, open.allows_in_place);
                 if let Some(packed) = packed.inspect_err(|e| note_failure(open, out, e))? {
                     let first = packed.first_offset.map(|offset| offset.0);
                     return finish(open, out, packed.count, first, writer.finish());

@@ -142,6 +142,8 @@ pub(crate) struct OpenCursor {
     pub(crate) epoch: Option<crate::types::LeaderEpoch>,
     /// Which batches packed calls told of; `None` if they tell of none.
     pub(crate) batches: Option<super::cursor::ToldBatches>,
+    /// KLOG_READ_IN_PLACE.
+    pub(crate) allows_in_place: bool,
     /// Header arrays of the records lent last.
     pub(crate) headers: Vec<super::types::klog_header>,
 }

@@ -9,7 +9,7 @@ use super::types::{klog_error, klog_status};
 use crate::error::{Error, ErrorKind};
 
 /// Identifies the struct layouts and constants of this header, for klog_abi_check.
-pub const KLOG_LAYOUT_HASH: u64 = 7_994_421_250_421_671_471;
+pub const KLOG_LAYOUT_HASH: u64 = 3_569_260_965_609_634_521;
 
 /// The layout hash of every released header of this ABI. The C interface gate checks that the current header only adds to
 /// them.

@@ -12,12 +12,37 @@ pub(super) const LEGACY_CRC_COVERS_FROM: usize = 16;
 #[must_use]
 #[inline]
 pub fn crc32c(bytes: &[u8]) -> u32 {
-    // With carry-less multiplication it is up to four times as fast, but it needs more instructions to start.
     #[cfg(all(target_arch = "x86_64", target_os = "linux", not(miri)))]
-    if bytes.len() >= 384 {
-        return crc_fast::crc32_iscsi(bytes);
+    {
+        // With carry-less multiplication it is up to four times as fast, but it needs more instructions to start.
+        if bytes.len() >= 384 {
+            return crc_fast::crc32_iscsi(bytes);
+        }
+        if is_x86_feature_detected!("sse4.2") {
+            // SAFETY: the processor has the feature.
+            return unsafe { crc32c_of_short(bytes) };
+        }
     }
     crc32c::crc32c(bytes)
+}
+
+/// For a batch of one small record, both crates need four times the instructions of this loop.
+#[cfg(all(target_arch = "x86_64", target_os = "linux", not(miri)))]
+#[target_feature(enable = "sse4.2")]
+fn crc32c_of_short(bytes: &[u8]) -> u32 {
+    use std::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u64};
+
+    let (words, rest) = bytes.as_chunks();
+    let mut wide = u64::from(u32::MAX);
+    for word in words {
+        wide = _mm_crc32_u64(wide, u64::from_le_bytes(*word));
+    }
+    #[expect(clippy::cast_possible_truncation, reason = "the upper half is 0")]
+    let mut sum = wide as u32;
+    for byte in rest {
+        sum = _mm_crc32_u8(sum, *byte);
+    }
+    !sum
 }
 
 /// [`crc32c()`] of bytes that go on behind others, whose sum is `before`; that of no bytes is 0.

@@ -299,7 +299,7 @@ impl RecordDecoder {
         self.left = Left::Records(left);
     }
 
-    /// As [`Self::next_on_fast_path`], but checks and skips the records below `offset`.
+    /// As [`Self::next_on_fast_path`], but skips the records below `offset` by their lengths.
     #[inline(never)]
     pub(crate) fn skip_on_fast_path(&mut self, batch: &Batch<'_>, offset: Offset) {
         let Left::Records(mut left) = self.left else {
@@ -307,8 +307,8 @@ impl RecordDecoder {
         };
         let (bytes, base, mut at) = (self.at_hand(batch), batch.header().base_offset, self.at);
         while left > 1
-            && let Some((body, end)) = usual::read(bytes, at)
-            && base + i64::from(body.offset_delta) < offset
+            && let Some((offset_delta, end)) = usual::skip(bytes, at)
+            && base + i64::from(offset_delta) < offset
         {
             (at, left) = (end, left - 1);
         }
@@ -335,7 +335,7 @@ impl RecordDecoder {
         } else if self.inflating {
             self.inflated_body(batch)?
         } else {
-            plain_body(batch, &mut self.at)?
+            plain_body(batch.header(), batch.bytes(), &mut self.at)?
         };
         if left > 1 {
             self.left = Left::Records(left - 1);
@@ -526,12 +526,12 @@ impl Places {
 }
 
 /// Decodes a whole uncompressed data batch of magic 2 that belongs to no transaction, and checks its CRC. Returns false for
-/// any other batch, and for one with a record outside the fast path; the caller then discards what `take` has received.
+/// any other batch, for an invalid one, and once `take` returns false. The caller then discards what `take` has received.
 #[inline(always)]
 pub(crate) fn decode_plain(
     header: &BatchHeader,
     bytes: &[u8],
-    mut take: impl FnMut(RecordParts),
+    mut take: impl FnMut(RecordParts) -> bool,
 ) -> bool {
     let flags = header.attributes;
     if header.magic != 2
@@ -544,23 +544,31 @@ pub(crate) fn decode_plain(
     }
     let (places, mut at) = (Places::of(header), HEADER_BYTES);
     for _ in 0..header.record_count {
-        match usual::read(bytes, at) {
-            Some((body, end)) if body.offset_delta >= 0 => {
-                take(places.parts(body));
-                at = end;
-            }
-            _ => return false,
+        let Some((body, end)) = usual::read(bytes, at).or_else(|| unusual_body(header, bytes, at))
+        else {
+            return false;
+        };
+        if body.offset_delta < 0 || !take(places.parts(body)) {
+            return false;
         }
+        at = end;
     }
     at == bytes.len() && bytes.get(CRC_COVERS_FROM..).map(crc32c) == Some(header.crc)
 }
 
+/// As [`usual::read`], for any valid record, such as a large one.
+#[cold]
+fn unusual_body(header: &BatchHeader, bytes: &[u8], mut at: usize) -> Option<(Body, usize)> {
+    let body = plain_body(header, bytes, &mut at).ok()?;
+    Some((body, at))
+}
+
 /// The body of the record at `at` of a batch that is not compressed; `at` is behind it then.
 #[inline(never)]
-fn plain_body(batch: &Batch<'_>, at: &mut usize) -> Result<Body> {
-    let rest = batch.bytes().get(*at..).unwrap_or_default();
+fn plain_body(header: &BatchHeader, bytes: &[u8], at: &mut usize) -> Result<Body> {
+    let rest = bytes.get(*at..).unwrap_or_default();
     if rest.is_empty() {
-        return Err(premature(batch.header()));
+        return Err(premature(header));
     }
     let (len, n) = read_varint(rest)?;
     let start = *at + n;
@@ -568,7 +576,7 @@ fn plain_body(batch: &Batch<'_>, at: &mut usize) -> Result<Body> {
         .ok()
         .and_then(|len| rest.get(n..)?.get(..len));
     let Some(body) = body else {
-        return Err(overrun(batch.header(), len, rest.len() - n));
+        return Err(overrun(header, len, rest.len() - n));
     };
     *at = start + body.len();
     parse_body(body, start)

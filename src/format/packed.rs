@@ -6,7 +6,7 @@
 use super::batch::BatchHeader;
 use super::record::{BatchFacts, Header, Record, RecordParts, Span};
 use crate::error::{Error, ErrorKind, Result};
-use crate::types::{Offset, TimestampMs};
+use crate::types::TimestampMs;
 
 /// `K P R 1`.
 pub const MAGIC: u32 = 0x3152_504b;
@@ -19,6 +19,7 @@ const ALIGNMENT: usize = 8;
 
 const KIND_RECORD: u8 = 1;
 const KIND_BATCH: u8 = 2;
+const KIND_STORED: u8 = 3;
 /// An entry about a batch, in bytes.
 pub const BATCH_ENTRY_BYTES: usize = ENTRY_HEAD_BYTES + 24;
 const HAS_KEY: u8 = 1;
@@ -26,6 +27,13 @@ const HAS_VALUE: u8 = 2;
 const CONTROL: u8 = 4;
 const TRANSACTIONAL: u8 = 8;
 const LOG_APPEND_TIME: u8 = 16;
+/// The entry has the positions of its key and value, not their bytes.
+const IN_PLACE: u8 = 32;
+const POSITIONS_BYTES: usize = 8;
+/// Where the batches of a leading entry of [`KIND_STORED`] start.
+const STORED_AT: usize = HEAD_BYTES + ENTRY_HEAD_BYTES;
+/// The most that such batches leave of a buffer for the entries of their records.
+const IN_PLACE_ENTRIES_BYTES_MAX: usize = 96 * 1024;
 /// The length of a header's value that is null.
 const NULL_LEN: u32 = u32::MAX;
 
@@ -163,6 +171,12 @@ impl<'a> PackedReader<'a> {
             left,
             index: 0,
         })
+    }
+
+    /// The size of the whole buffer, as its head states it.
+    #[must_use]
+    pub fn total_bytes(&self) -> usize {
+        self.bytes.len()
     }
 
     /// How many entries are left.
@@ -346,6 +360,82 @@ impl<'b> PackedWriter<'b> {
         true
     }
 
+    /// Returns the part of an empty buffer into which stored batches can be read, for [`Self::with_stored`].
+    pub(crate) fn space_for_stored(&mut self) -> &mut [u8] {
+        debug_assert_eq!(self.entries, 0, "the stored batches are the first entry");
+        // Positions have 32 bits.
+        let len = self.buffer.len().min(i32::MAX as usize);
+        let end = len - (len / 3).min(IN_PLACE_ENTRIES_BYTES_MAX);
+        self.buffer.get_mut(STORED_AT..end).unwrap_or_default()
+    }
+
+    /// Makes an entry of the first `len` bytes of [`Self::space_for_stored`]. `add_records` gets those bytes, and a writer for the entries
+    /// after them. If it adds none, the buffer stays empty.
+    pub(crate) fn with_stored<T>(
+        &mut self,
+        len: usize,
+        add_records: impl FnOnce(&[u8], &mut PackedWriter<'_>) -> T,
+    ) -> T {
+        let end = (STORED_AT + len).next_multiple_of(ALIGNMENT);
+        let (front, rest) = self.buffer.split_at_mut(end);
+        let (heads, stored) = front.split_at_mut(STORED_AT);
+        let (_, head) = heads.split_at_mut(HEAD_BYTES);
+        let (stored, padding) = stored.split_at_mut(len);
+        head.fill(0);
+        super::bytes::put(head, 0, len_bytes(end - HEAD_BYTES));
+        super::bytes::put(head, 4, [KIND_STORED]);
+        padding.fill(0);
+        let mut records = PackedWriter {
+            buffer: rest,
+            at: 0,
+            entries: 0,
+        };
+        let outcome = add_records(stored, &mut records);
+        if records.entries > 0 {
+            (self.at, self.entries) = (end + records.at, 1 + records.entries);
+        }
+        outcome
+    }
+
+    /// Adds a record of the batch `source`, which is `position` bytes into those of [`Self::with_stored`]. Its key and value stay there.
+    #[inline(always)]
+    pub(crate) fn push_in_place(
+        &mut self,
+        parts: &RecordParts,
+        source: &[u8],
+        position: usize,
+        facts: BatchFacts,
+    ) -> bool {
+        const FIXED_BYTES: usize = ENTRY_HEAD_BYTES + POSITIONS_BYTES;
+        let record = parts.of(source, &facts);
+        let headers_len = header_area_bytes(&record);
+        let entry_len = FIXED_BYTES + headers_len.next_multiple_of(ALIGNMENT);
+        let entry = self.buffer.get_mut(self.at..self.at + entry_len);
+        let Some((head, body)) = entry.and_then(<[u8]>::split_first_chunk_mut) else {
+            return false;
+        };
+        let (key_len, value_len) = (parts.key.len as usize, parts.value.len as usize);
+        let len = u32::from_le_bytes(len_bytes(entry_len));
+        write_entry_head(head, &record, len, key_len, value_len, headers_len);
+        head[5] |= IN_PLACE;
+        if let Some(padding) = body.last_chunk_mut() {
+            *padding = [0; ALIGNMENT];
+        }
+        for (at, span) in [(0, parts.key), (4, parts.value)] {
+            // A null key or value gets the position of its batch.
+            let start = if span.start == Span::NULL.start {
+                0
+            } else {
+                span.start as usize
+            };
+            super::bytes::put(body, at, len_bytes(STORED_AT + position + start));
+        }
+        write_headers(body.get_mut(POSITIONS_BYTES..).unwrap_or_default(), &record);
+        self.at += entry_len;
+        self.entries += 1;
+        true
+    }
+
     /// [`Self::push`] as a call, so that it takes no registers from the fast path.
     #[inline(never)]
     fn push_apart(&mut self, record: &Record<'_>) -> bool {
@@ -411,12 +501,6 @@ impl<'b> PackedWriter<'b> {
             at: self.at,
             entries: self.entries,
         }
-    }
-
-    /// Returns the offset of the record that was added first after `mark`.
-    pub(crate) fn offset_after(&self, mark: PackedMark) -> Option<Offset> {
-        let field = super::bytes::array(self.buffer.get(..self.at)?, mark.at + 8)?;
-        Some(Offset(i64::from_le_bytes(field)))
     }
 
     /// Takes back what was added behind a place of this writer.

@@ -54,6 +54,20 @@ pub(super) fn read(bytes: &[u8], start: usize) -> Option<(Body, usize)> {
     Some((body, end))
 }
 
+/// The offset delta of the record at `start`, and where the next one begins. Its other fields are not looked at.
+#[inline(always)]
+pub(super) fn skip(bytes: &[u8], start: usize) -> Option<(i32, usize)> {
+    let front: &[u8; FRONT_BYTES] = bytes.get(start..)?.first_chunk()?;
+    let mut at = 0;
+    let len = take(front, &mut at).filter(|len| len & 1 == 0)?;
+    let end = start + at + len as usize / 2;
+    // The attributes and the timestamp.
+    at += 1;
+    take(front, &mut at)?;
+    let offset_delta = zigzag_decode32(take(front, &mut at)?);
+    (start + at < end && end <= bytes.len()).then_some((offset_delta, end))
+}
+
 /// Place and number of the headers that are all of `rest`, which ends at `end`.
 #[inline(never)]
 #[cold]

@@ -92,9 +92,8 @@ pub use append_options::{
 };
 pub(crate) use corruption_rules::{CorruptionRules, Custody};
 pub use counters::LogCounts;
-pub(crate) use cursor::CursorBuffers;
-pub(crate) use cursor::SharedTruncations;
 pub use cursor::{ControlRecords, Cursor, CursorOptions, RecordSlice};
+pub(crate) use cursor::{CursorBuffers, RecordSink, SharedTruncations};
 pub(crate) use dir::spill::has_spilled;
 pub use dir::{DirHealth, Event, EventKind, FlushStats, NewDirEntry};
 pub(crate) use dir::{

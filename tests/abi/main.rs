@@ -27,6 +27,7 @@ mod gathering;
 mod gets;
 mod maintenance;
 mod moves;
+mod packed;
 #[cfg(feature = "test-hooks")]
 mod panics;
 mod read_only;

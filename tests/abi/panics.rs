@@ -184,6 +184,9 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
         "klog_roll" => unsafe { klog_roll(t, null_mut(), e) },
         "klog_append" => unsafe { klog_append(t, null(), 0, null(), null_mut(), e) },
         "klog_append_packed" => unsafe { klog_append_packed(t, null(), 0, null(), null_mut(), e) },
+        "klog_append_each_packed" => unsafe {
+            klog_append_each_packed(t, null(), 0, null(), null_mut(), 0, e)
+        },
         "klog_append_batches" => unsafe {
             klog_append_batches(t, null(), 0, null(), null_mut(), e)
         },

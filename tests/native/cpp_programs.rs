@@ -73,7 +73,8 @@ fn the_header_compiles_in_every_mode_without_a_warning() {
 }
 
 /// What is as good as it is in C, without a class.
-const LEFT_IN_C: [&str; 12] = [
+const LEFT_IN_C: [&str; 13] = [
+    "klog_append_each_packed",
     "klog_topic_cursor_next_packed",
     "klog_features",
     "klog_version_number",

@@ -267,7 +267,8 @@ fn product_code_continues_after_an_item_for_tests() {
 fn unsafe_is_only_where_the_system_and_c_begin() {
     for source in sources() {
         let calls_librdkafka = source.path.parent().unwrap().ends_with("cluster/native");
-        if ["io", "ffi"].contains(&source.layer.as_str()) || calls_librdkafka {
+        let calls_processor = source.path.ends_with("format/crc.rs");
+        if ["io", "ffi"].contains(&source.layer.as_str()) || calls_librdkafka || calls_processor {
             continue;
         }
         for (number, line) in source.code() {

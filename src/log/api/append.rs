@@ -1,7 +1,8 @@
 //! Appends. Implements tests/spec/log.md 3.
 //!
-//! Every append enters through [`Log::append_records`] or [`Log::append_encoded`], which validate without a lock. [`Log::write`] then
-//! repeats one attempt under the append lock until it succeeds, or until [`Log::recover`] gives up. The flush follows without the lock.
+//! Every append enters through [`Log::append_records`], [`Log::append_each`] or [`Log::append_encoded`], which validate without a lock.
+//! [`Log::write`] then repeats one attempt under the append lock until it succeeds, or until [`Log::recover`] gives up. The flush follows
+//! without the lock.
 //!
 //! The *listener* is the manager's set of hooks (`link.rs`). `space.rs` says how an append finds space.
 
@@ -188,12 +189,58 @@ impl Log {
         let (bytes, header, log_append_time) = self.encode(builder, options, &config, now)?;
         let incoming = Incoming::Assigned {
             bytes,
-            header,
+            headers: &mut [header],
             witness: context.witness,
         };
         let done = self.write(incoming, log_append_time, &config, context)?;
         self.counters.appended(&done, header.size_bytes.into());
         Ok(done)
+    }
+
+    /// Appends `count` batches with one write, all or nothing, and returns the result of each. `add_records` puts the records of the next
+    /// batch, at least one, into the empty `builder`. `count` must not be 0, and `options` must be those of a client without a producer.
+    pub(crate) fn append_each(
+        &self,
+        count: usize,
+        builder: &mut BatchBuilder,
+        add_records: &mut dyn FnMut(&mut BatchBuilder) -> Result<()>,
+        now: TimestampMs,
+        options: &AppendOptions,
+    ) -> Result<impl Iterator<Item = AppendResult> + use<>> {
+        debug_assert!(count > 0 && options.producer.is_none() && options.origin == Origin::Client);
+        self.local.check_changeable()?;
+        let config = self.local.config();
+        let mut bytes = Vec::new();
+        let mut headers = Vec::new();
+        let mut log_append_time = TimestampMs::NONE;
+        for _ in 0..count {
+            builder.clear();
+            add_records(builder)?;
+            let (batch, header, time) = self.encode(builder, options, &config, now)?;
+            bytes.extend_from_slice(batch);
+            headers.push(header);
+            log_append_time = time;
+        }
+        let incoming = Incoming::Assigned {
+            bytes: &mut bytes,
+            headers: &mut headers,
+            witness: None,
+        };
+        let all = self.write(
+            incoming,
+            log_append_time,
+            &config,
+            AppendContext::new(options),
+        )?;
+        self.counters.appended(&all, all.bytes_appended);
+        Ok(headers.into_iter().map(move |header| AppendResult {
+            first_offset: header.base_offset,
+            last_offset: header.last_offset,
+            max_timestamp: header.max_timestamp,
+            bytes_appended: header.size_bytes.into(),
+            records: header.record_count.unsigned_abs(),
+            ..all
+        }))
     }
 
     /// Appends encoded batches. `config` is the log's configuration, or a copy with higher limits.
@@ -243,7 +290,7 @@ impl Log {
             .inspect_err(|e| self.counters.refused(e, size_bytes))?;
         let incoming = Incoming::Assigned {
             bytes: &mut validated.bytes,
-            header: validated.header,
+            headers: &mut [validated.header],
             witness: context.witness,
         };
         let done = self.write(incoming, validated.log_append_time, config, context)?;

@@ -1,22 +1,107 @@
 //! The fast paths of a cursor: a *point read*, which reads only one batch, and the decoding of *plain* batches, which are uncompressed
 //! and not transactional.
 //!
+//! A caller that converts the records anyway can take plain batches whole, and decode them straight into its own form. Those of a packed
+//! buffer can also be *read in place*: into that buffer, so that their keys and values are not copied.
+//!
 //! They make the same checks as the general path in `mod.rs`. A batch that fails a check is left to that path, which reports the error.
+
+#![allow(clippy::inline_always)] // A call for each record would cost a fifth of a scan.
 
 use super::{BatchInfo, Cursor, DecodedRecord};
 use crate::error::Result;
 use crate::format::batch::BatchHeader;
 use crate::format::decoder;
-use crate::format::packed::PackedWriter;
-use crate::format::record::BatchFacts;
+use crate::format::packed::{PackedMark, PackedWriter};
+use crate::format::record::{BatchFacts, RecordParts};
+use crate::log::{FirstBatch, ReadOptions};
 use crate::segment::POINT_BYTES_MAX;
 use crate::types::Offset;
 
-/// The records that [`Cursor::pack_plain_batches`] has written.
+/// Batches are read in place only if their records take this many bytes on average. Otherwise the entries may not fit beside them.
+const IN_PLACE_RECORD_BYTES_MIN: usize = 112;
+
+/// The records of the plain batches that a caller has taken.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Packed {
+pub(crate) struct Taken {
     pub(crate) count: usize,
     pub(crate) first_offset: Option<Offset>,
+    /// The size of their batches.
+    bytes: usize,
+}
+
+/// Converts the records of plain batches.
+pub(crate) trait RecordSink {
+    type Mark;
+
+    /// Adds a record that points into `source`, whose batch is at its start and `position` bytes into the read. Returns false if it cannot.
+    fn push(
+        &mut self,
+        parts: &RecordParts,
+        source: &[u8],
+        position: usize,
+        facts: BatchFacts,
+    ) -> bool;
+    fn mark(&self) -> Self::Mark;
+    /// Drops the records that were added after `mark`.
+    fn rewind(&mut self, mark: Self::Mark);
+}
+
+/// Writes a packed buffer. With `IN_PLACE`, the batches are in that buffer already.
+struct Packing<'w, 'b, const IN_PLACE: bool>(&'w mut PackedWriter<'b>);
+
+impl<const IN_PLACE: bool> RecordSink for Packing<'_, '_, IN_PLACE> {
+    type Mark = PackedMark;
+
+    #[inline(always)]
+    fn push(
+        &mut self,
+        parts: &RecordParts,
+        source: &[u8],
+        position: usize,
+        facts: BatchFacts,
+    ) -> bool {
+        if IN_PLACE {
+            self.0.push_in_place(parts, source, position, facts)
+        } else {
+            self.0.push_parts(parts, source, facts)
+        }
+    }
+
+    fn mark(&self) -> PackedMark {
+        self.0.mark()
+    }
+
+    fn rewind(&mut self, mark: PackedMark) {
+        self.0.rewind(mark);
+    }
+}
+
+/// Passes the leading plain batches of `read` to `sink`, up to `max` records, and advances `next` past them. A batch with a record below
+/// `next` ends them.
+#[inline(never)]
+fn take_plain(read: &[u8], next: &mut Offset, max: usize, sink: &mut impl RecordSink) -> Taken {
+    let mut taken = Taken::default();
+    while let Some(rest) = read.get(taken.bytes..)
+        && let Some((header, bytes)) = whole_batch(rest, *next, max - taken.count)
+    {
+        let mark = sink.mark();
+        let facts = BatchFacts::of(&header);
+        let mut first_offset = taken.first_offset;
+        let is_plain = decoder::decode_plain(&header, bytes, |parts| {
+            first_offset.get_or_insert(parts.offset);
+            sink.push(&parts, rest, taken.bytes, facts)
+        });
+        if !is_plain {
+            sink.rewind(mark);
+            break;
+        }
+        taken.first_offset = first_offset;
+        taken.count += header.record_count.unsigned_abs() as usize;
+        taken.bytes += bytes.len();
+        *next = header.last_offset.saturating_next().max(*next);
+    }
+    taken
 }
 
 /// Returns the header and bytes of the batch at the start of `rest`, if it is complete, has no record below `next`, and has at most
@@ -104,9 +189,12 @@ impl Cursor {
             && let Ok(batch_index) = u32::try_from(self.batch_infos.len())
         {
             let before = decoded.len();
-            let push = |parts| decoded.push(DecodedRecord { parts, batch_index });
+            let push = |parts| {
+                decoded.push(DecodedRecord { parts, batch_index });
+                true
+            };
             if !decoder::decode_plain(&header, bytes, push) {
-                // The batch is not plain, fails a check or has an unusual record. Undo it, and leave it to the general path.
+                // The batch is not plain, or fails a check. Undo it, and leave it to the general path.
                 decoded.truncate(before);
                 break;
             }
@@ -122,49 +210,109 @@ impl Cursor {
         self.next_batch_at > first
     }
 
-    /// As [`Self::next_records`], but decodes whole plain batches directly into `writer`, which saves a second pass over their records.
+    /// As [`Self::next_records`], but decodes whole plain batches directly into `sink`, which saves a second pass over their records.
     /// Returns `None` if the next record needs the general path, and no records at the end of the log.
-    #[inline(never)]
-    pub(crate) fn pack_plain_batches(
+    #[inline]
+    pub(crate) fn take_plain_batches(
         &mut self,
-        writer: &mut PackedWriter<'_>,
+        sink: &mut impl RecordSink,
         max: usize,
-    ) -> Result<Option<Packed>> {
+    ) -> Result<Option<Taken>> {
+        if max == 0 || !self.begin_plain_call()? {
+            return Ok(None);
+        }
+        if self.next_batch_at >= self.filled && !self.fill_checking_tombstones(max)? {
+            // Only the general path resets an inner bound, and reports an open transaction.
+            let is_at_end = self.inner_bound.is_none() && !self.is_stopped_by_txn;
+            return Ok(is_at_end.then_some(Taken::default()));
+        }
+        if self.inner_bound.is_some() {
+            return Ok(None);
+        }
+        let read = &self.buffer[self.next_batch_at..self.filled];
+        let mut next = self.next.max(self.skip_below);
+        let taken = take_plain(read, &mut next, max, sink);
+        if taken.count == 0 {
+            return Ok(None);
+        }
+        self.next_batch_at += taken.bytes;
+        self.next = next;
+        Ok(Some(taken))
+    }
+
+    /// Ends the validity of the last call's records. Returns false if the general path has something to return first.
+    #[inline]
+    fn begin_plain_call(&mut self) -> Result<bool> {
         let is_between_batches = self.returned == self.decoded.len()
             && self.current.is_none()
             && self.deferred_error.is_none();
         if !is_between_batches || self.has_missed_truncation() {
-            return Ok(None);
+            return Ok(false);
         }
-        self.check_tombstones(self.next)?;
+        if self.tombstones.is_some() {
+            self.check_tombstones(self.next)?;
+        }
         self.decoded.clear();
         self.returned = 0;
-        let mut packed = Packed::default();
-        if self.next_batch_at >= self.filled && !self.fill_checking_tombstones(max)? {
-            // Only the general path resets an inner bound, and reports an open transaction.
-            let is_at_end = self.inner_bound.is_none() && !self.is_stopped_by_txn;
-            return Ok(is_at_end.then_some(packed));
-        }
-        while self.inner_bound.is_none()
-            && let Some(rest) = self.buffer.get(self.next_batch_at..self.filled)
-            && let Some((header, bytes)) =
-                whole_batch(rest, self.next.max(self.skip_below), max - packed.count)
+        Ok(true)
+    }
+
+    /// As [`Self::take_plain_batches`], into an empty packed buffer. With `allows_in_place`, the batches may be read in place.
+    pub(crate) fn pack_plain_batches(
+        &mut self,
+        writer: &mut PackedWriter<'_>,
+        max: usize,
+        allows_in_place: bool,
+    ) -> Result<Option<Taken>> {
+        // What a read in place cannot use must be read again. So it is tried only after a call that it would have served.
+        if std::mem::take(&mut self.had_large_plain_records)
+            && allows_in_place
+            && self.next_batch_at >= self.filled
+            && self.begin_plain_call()?
+            && let Some(taken) = self.read_in_place(writer, max)
         {
-            let mark = writer.mark();
-            let facts = BatchFacts::of(&header);
-            let mut fits = true;
-            let is_plain = decoder::decode_plain(&header, bytes, |parts| {
-                fits &= writer.push_parts(&parts, rest, facts);
-            });
-            if !(is_plain && fits) {
-                writer.rewind(mark);
-                break;
-            }
-            packed.first_offset = packed.first_offset.or_else(|| writer.offset_after(mark));
-            packed.count += header.record_count.unsigned_abs() as usize;
-            self.next_batch_at += bytes.len();
-            self.next = self.next.max(header.last_offset.saturating_next());
+            return Ok(Some(taken));
         }
-        Ok((packed.count > 0).then_some(packed))
+        let taken = self.take_plain_batches(&mut Packing::<false>(writer), max)?;
+        self.had_large_plain_records = taken.is_some_and(|taken| {
+            taken.count > 0 && taken.bytes >= taken.count * IN_PLACE_RECORD_BYTES_MIN
+        });
+        Ok(taken)
+    }
+
+    /// Reads batches into the empty `writer`, and adds entries for those that are plain. Returns `None`, without advancing, if there is
+    /// none or anything is unusual. The general path then reads again, and reports what it finds.
+    fn read_in_place(&mut self, writer: &mut PackedWriter<'_>, max: usize) -> Option<Taken> {
+        let options = ReadOptions {
+            max_bytes: self.next_read_bytes(),
+            first_batch: FirstBatch::Always,
+            isolation: self.options.isolation,
+            ..ReadOptions::default()
+        };
+        let rewrites = self.log.published.rewrite_count();
+        let read = self
+            .log
+            .read(self.next, writer.space_for_stored(), &options)
+            .ok()?;
+        if self.log.refresher.is_some() {
+            self.log.refresh_if_overwritten().ok()?;
+        }
+        // A truncation may have replaced the batches, and a compaction may have removed tombstones among them.
+        let published = &self.log.published;
+        if read.bytes == 0 || self.has_missed_truncation() || published.rewrite_count() != rewrites
+        {
+            return None;
+        }
+        let mut next = self.next.max(self.skip_below);
+        let taken = writer.with_stored(read.bytes, |stored, records| {
+            take_plain(stored, &mut next, max, &mut Packing::<true>(records))
+        });
+        if taken.count == 0 {
+            return None;
+        }
+        self.next = next;
+        self.last_read_bytes = options.max_bytes;
+        self.had_large_plain_records = taken.bytes == read.bytes;
+        Some(taken)
     }
 }

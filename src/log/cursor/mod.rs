@@ -18,6 +18,7 @@ mod tombstones;
 mod truncation;
 
 pub(crate) use buffers::CursorBuffers;
+pub(crate) use fast::RecordSink;
 pub use slice::RecordSlice;
 use slice::{BatchInfo, DecodedRecord};
 use tombstones::TombstoneWatch;
@@ -79,6 +80,7 @@ pub enum ControlRecords {
 }
 
 /// A position in a log, from which records are read in offset order.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Cursor {
     log: Arc<Log>,
     options: CursorOptions,
@@ -96,6 +98,8 @@ pub struct Cursor {
     last_read_bytes: usize,
     /// The size of the batch that the last *point read* has fetched, as an estimate for the next one. Such a read fetches a single batch.
     last_point_bytes: usize,
+    /// Whether the last packed call has returned plain batches that would have been worth reading in place.
+    had_large_plain_records: bool,
     /// The position in `buffer` of the next batch to decode. Setting it to `filled` discards the rest of the buffer.
     next_batch_at: usize,
     decoder: RecordDecoder,
@@ -161,6 +165,7 @@ impl Log {
             filled: 0,
             last_read_bytes: 0,
             last_point_bytes: 512,
+            had_large_plain_records: false,
             next_batch_at: 0,
             decoder,
             aborted: Aborted::default(),
@@ -272,6 +277,7 @@ impl Cursor {
         self.next = offset;
         self.filled = 0;
         self.last_read_bytes = 0;
+        self.had_large_plain_records = false;
         self.next_batch_at = 0;
         self.current = None;
         self.inner_bound = None;
@@ -411,15 +417,18 @@ impl Cursor {
         self.next_batch_at = self.filled;
     }
 
+    /// The number of bytes that the next read asks for.
+    fn next_read_bytes(&self) -> usize {
+        if self.options.read_bytes > 0 {
+            return self.options.read_bytes;
+        }
+        let grown = self.last_read_bytes.saturating_mul(4);
+        grown.clamp(FIRST_READ_BYTES, DEFAULT_READ_BYTES)
+    }
+
     /// Fills the buffer with batches from the offset `next` on. Returns whether there were any.
     fn read_batches(&mut self) -> Result<bool> {
-        let wanted = if self.options.read_bytes == 0 {
-            self.last_read_bytes
-                .saturating_mul(4)
-                .clamp(FIRST_READ_BYTES, DEFAULT_READ_BYTES)
-        } else {
-            self.options.read_bytes
-        };
+        let wanted = self.next_read_bytes();
         self.last_read_bytes = wanted;
         self.is_stopped_by_txn = false;
         self.grow_buffer(wanted)?;

@@ -38,11 +38,11 @@ use crate::types::{LeaderEpoch, MAX_RELATIVE_OFFSET, Offset, TimestampMs};
 
 /// Batches that have passed the checks which need no state of the log.
 pub(crate) enum Incoming<'b> {
-    /// One batch of a leader append: it gets its offset and epoch under the append lock. Its offsets are reported to the `witness` before
-    /// the write, and the witness can still reject it.
+    /// The batches of a leader append, usually one. Both `bytes` and `headers` get their offsets and epoch under the append lock. The
+    /// offsets are reported to the `witness` before the write, and the witness can still reject it.
     Assigned {
         bytes: &'b mut [u8],
-        header: BatchHeader,
+        headers: &'b mut [BatchHeader],
         witness: Option<&'b dyn Witness>,
     },
     /// A follower's batches, which keep their offsets. `batches` has the range of each in `bytes`, and its header.
@@ -56,7 +56,7 @@ impl Incoming<'_> {
     /// The encoded batches, and their number.
     pub(crate) fn batches(&self) -> (&[u8], usize) {
         match self {
-            Self::Assigned { bytes, .. } => (bytes, 1),
+            Self::Assigned { bytes, headers, .. } => (bytes, headers.len()),
             Self::Kept { bytes, batches } => (bytes, batches.len()),
         }
     }
@@ -127,27 +127,16 @@ impl WriterGuard<'_> {
         self.check_writable()?;
         let end = self.state.end;
         check_expected_end(self.local, end, options)?;
-        // `stamped` borrows its headers from one of these two, depending on the kind of append.
-        let assigned;
         let kept: Vec<BatchHeader>;
         let witness = match incoming {
             Incoming::Assigned { witness, .. } => *witness,
             Incoming::Kept { .. } => None,
         };
         let stamped = match incoming {
-            Incoming::Assigned { bytes, header, .. } => {
+            Incoming::Assigned { bytes, headers, .. } => {
                 let epoch = leader_epoch(self.epochs().latest(), options)?;
-                batch::stamp(bytes, end, epoch);
-                assigned = [BatchHeader {
-                    base_offset: end,
-                    last_offset: end + i64::from(header.last_offset_delta()),
-                    leader_epoch: epoch,
-                    ..*header
-                }];
-                Stamped {
-                    bytes,
-                    headers: &assigned,
-                }
+                assign_offsets(bytes, headers, end, epoch);
+                Stamped { bytes, headers }
             }
             Incoming::Kept { bytes, batches } => {
                 kept = batches.iter().map(|(_, header)| *header).collect();
@@ -491,6 +480,24 @@ impl WriterGuard<'_> {
             return self.local.error(ErrorKind::KafkaStorage, text);
         }
         error
+    }
+}
+
+/// Gives consecutive batches their offsets from `end` on, and their leader epoch.
+#[inline]
+fn assign_offsets(
+    mut bytes: &mut [u8],
+    headers: &mut [BatchHeader],
+    mut end: Offset,
+    epoch: LeaderEpoch,
+) {
+    for header in headers {
+        let own = bytes.split_off_mut(..header.size_bytes as usize);
+        batch::stamp(own.unwrap_or_default(), end, epoch);
+        header.last_offset = end + i64::from(header.last_offset_delta());
+        header.base_offset = end;
+        header.leader_epoch = epoch;
+        end = header.last_offset.saturating_next();
     }
 }
 

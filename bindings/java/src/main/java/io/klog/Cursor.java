@@ -216,11 +216,16 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
                     end = (int) frame.outLong(Layout.READ_RESULT_BYTES);
                     memory.receive(output, end);
                     at = memory.bytes.getShort(Packed.HEAD_LENGTH) & 0xffff;
+                    if (memory.bytes.get(at + Packed.ENTRY_KIND) != Packed.KIND_RECORD) {
+                        // This entry has the stored batches that the records point into.
+                        at += memory.bytes.getInt(at);
+                    }
                     return true;
                 }
                 if (status == Status.BUFFER_TOO_SMALL.code()) {
-                    lend(new RecordBuffer(
-                            DirectBuffer.grown(memory.capacity(), frame.outLong(Layout.READ_RESULT_BYTES_NEEDED))));
+                    // With the margin, the next record of this size can be read in place.
+                    long needed = frame.outLong(Layout.READ_RESULT_BYTES_NEEDED);
+                    lend(new RecordBuffer(DirectBuffer.grown(memory.capacity(), needed + Math.min(needed, FULL_BYTES) / 2)));
                 } else if (status == 0 || status == Status.END.code() || willWait && status == Status.WOULD_BLOCK.code()) {
                     position = Math.max(position, frame.outLong(Layout.READ_RESULT_NEXT_OFFSET));
                     if (status != 0) {

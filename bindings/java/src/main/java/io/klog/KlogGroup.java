@@ -26,7 +26,7 @@ public final class KlogGroup {
      */
     public Cursor resume(OffsetReset reset, ReadOptions options) {
         return log.newCursor(Call.number((calls, frame) -> calls.cursorResume(log.id(frame), frame.put(name), frame.length(),
-                reset.code, ReadOptions.in(frame, options), frame.number(), frame.error())), options, -1);
+                reset.code, ReadOptions.forCursor(frame, options), frame.number(), frame.error())), options, -1);
     }
 
     /**

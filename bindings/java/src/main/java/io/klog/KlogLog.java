@@ -349,7 +349,7 @@ public final class KlogLog implements AutoCloseable {
     public Cursor cursor(long offset, ReadOptions options) {
         long start = cursorOffset(offset);
         return newCursor(Call.number((calls, frame) ->
-                calls.cursorOpen(id(frame), start, ReadOptions.in(frame, options), frame.number(), frame.error())), options, start);
+                calls.cursorOpen(id(frame), start, ReadOptions.forCursor(frame, options), frame.number(), frame.error())), options, start);
     }
 
     /** Translates this class's constants, which the library accepts only as timestamps. */

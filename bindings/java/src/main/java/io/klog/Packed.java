@@ -30,6 +30,8 @@ final class Packed {
     static final int CONTROL = 4;
     static final int TRANSACTIONAL = 8;
     static final int LOG_APPEND_TIME = 16;
+    /** The entry has the positions of its key and value in the buffer, not their bytes. */
+    static final int IN_PLACE = 32;
 
     /** The length of a header's value that is null. */
     static final int NULL_LENGTH = -1;

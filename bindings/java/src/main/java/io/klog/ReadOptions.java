@@ -147,6 +147,13 @@ public final class ReadOptions {
         return maxBytes > 0 || (flags & Layout.READ_SLICE) != 0 ? Math.min(minBytes, maxBytes) : minBytes;
     }
 
+    /** As {@link #in}, and lets the library read into the cursor's buffer, which saves copying the keys and values. */
+    static long forCursor(Frame frame, ReadOptions options) {
+        long address = in(frame, options);
+        frame.inInt(Layout.READ_OPTIONS_FLAGS, (options == null ? 0 : options.flags) | Layout.READ_IN_PLACE);
+        return address;
+    }
+
     /** Lays the options out in a frame. Waiting is not the library's, which would hold a thread. */
     static long in(Frame frame, ReadOptions options) {
         ReadOptions o = options == null ? DEFAULT : options;

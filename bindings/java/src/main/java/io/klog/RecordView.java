@@ -17,7 +17,9 @@ public final class RecordView {
     private ByteBuffer value;
     private int at;
     private int flags;
+    private int keyAt;
     private int keyLength;
+    private int valueAt;
     private int valueLength;
     private int partition;
 
@@ -48,6 +50,14 @@ public final class RecordView {
         flags = (int) (start >>> Byte.SIZE * Packed.ENTRY_FLAGS);
         keyLength = (int) lengths;
         valueLength = (int) (lengths >>> Integer.SIZE);
+        if ((flags & Packed.IN_PLACE) != 0) {
+            long positions = memory.getLong(position + Packed.ENTRY);
+            keyAt = (int) positions;
+            valueAt = (int) (positions >>> Integer.SIZE);
+        } else {
+            keyAt = position + Packed.ENTRY;
+            valueAt = keyAt + keyLength;
+        }
         return position + (int) start;
     }
 
@@ -169,7 +179,7 @@ public final class RecordView {
      * @return read-only, the same buffer each time, reset to big-endian and without a mark; null without a key
      */
     public ByteBuffer key() {
-        return hasKey() ? window(key, at + Packed.ENTRY, keyLength) : null;
+        return hasKey() ? window(key, keyAt, keyLength) : null;
     }
 
     /**
@@ -178,7 +188,7 @@ public final class RecordView {
      * @return read-only, the same buffer each time, reset to big-endian and without a mark; null for a tombstone
      */
     public ByteBuffer value() {
-        return hasValue() ? window(value, at + Packed.ENTRY + keyLength, valueLength) : null;
+        return hasValue() ? window(value, valueAt, valueLength) : null;
     }
 
     /** Selects a range of a reused buffer, and discards the mark and byte order that the caller may have set. */
@@ -196,7 +206,7 @@ public final class RecordView {
      * @return its bytes; null without a key
      */
     public byte[] keyBytes() {
-        return hasKey() ? bytes(at + Packed.ENTRY, keyLength) : null;
+        return hasKey() ? bytes(keyAt, keyLength) : null;
     }
 
     /**
@@ -205,7 +215,7 @@ public final class RecordView {
      * @return its bytes; null for a tombstone
      */
     public byte[] valueBytes() {
-        return hasValue() ? bytes(at + Packed.ENTRY + keyLength, valueLength) : null;
+        return hasValue() ? bytes(valueAt, valueLength) : null;
     }
 
     /**
@@ -228,7 +238,7 @@ public final class RecordView {
             return Collections.emptyList();
         }
         List<Header> headers = new ArrayList<>(count);
-        int from = at + Packed.ENTRY + keyLength + valueLength;
+        int from = (flags & Packed.IN_PLACE) != 0 ? at + Packed.ENTRY + Long.BYTES : valueAt + valueLength;
         for (int i = 0; i < count; i++) {
             int nameLength = memory.getInt(from);
             int length = memory.getInt(from + 4);

@@ -35,6 +35,7 @@ class CoverageTest {
             entry("txnSend", STRUCTS), entry("txnGet", STRUCTS), entry("storeFd", "one thread per store waits in storeEvents"),
             entry("decode", BATCHES), entry("decodePacked", BATCHES), entry("encode", BATCHES), entry("encodePacked", BATCHES),
             entry("topicCursorNext", STRUCTS),
+            entry("appendEachPacked", "threads that wait in the library share their sync there"),
             entry("backupStart", "backupStartKeeping does the same with more options"),
             entry("backupStartWith", "backupStartKeeping does the same with more options"));
 
