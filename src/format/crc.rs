@@ -15,7 +15,7 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     #[cfg(all(target_arch = "x86_64", target_os = "linux", not(miri)))]
     {
         // With carry-less multiplication it is up to four times as fast, but it needs more instructions to start.
-        if bytes.len() >= 384 {
+        if bytes.len() >= 768 {
             return crc_fast::crc32_iscsi(bytes);
         }
         if is_x86_feature_detected!("sse4.2") {
@@ -30,7 +30,7 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
 #[cfg(all(target_arch = "x86_64", target_os = "linux", not(miri)))]
 #[target_feature(enable = "sse4.2")]
 fn crc32c_of_short(bytes: &[u8]) -> u32 {
-    use std::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u64};
+    use std::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u32, _mm_crc32_u64};
 
     let (words, rest) = bytes.as_chunks();
     let mut wide = u64::from(u32::MAX);
@@ -39,6 +39,10 @@ fn crc32c_of_short(bytes: &[u8]) -> u32 {
     }
     #[expect(clippy::cast_possible_truncation, reason = "the upper half is 0")]
     let mut sum = wide as u32;
+    let (halves, rest) = rest.as_chunks();
+    if let Some(half) = halves.first() {
+        sum = _mm_crc32_u32(sum, u32::from_le_bytes(*half));
+    }
     for byte in rest {
         sum = _mm_crc32_u8(sum, *byte);
     }

@@ -32,8 +32,8 @@ const IN_PLACE: u8 = 32;
 const POSITIONS_BYTES: usize = 8;
 /// Where the batches of a leading entry of [`KIND_STORED`] start.
 const STORED_AT: usize = HEAD_BYTES + ENTRY_HEAD_BYTES;
-/// The most that such batches leave of a buffer for the entries of their records.
-const IN_PLACE_ENTRIES_BYTES_MAX: usize = 96 * 1024;
+/// The size of the entry of a record that is in place, without its headers.
+const IN_PLACE_ENTRY_BYTES: usize = ENTRY_HEAD_BYTES + POSITIONS_BYTES;
 /// The length of a header's value that is null.
 const NULL_LEN: u32 = u32::MAX;
 
@@ -360,13 +360,22 @@ impl<'b> PackedWriter<'b> {
         true
     }
 
-    /// Returns the part of an empty buffer into which stored batches can be read, for [`Self::with_stored`].
-    pub(crate) fn space_for_stored(&mut self) -> &mut [u8] {
+    /// Returns the part of an empty buffer into which stored batches can be read, for [`Self::with_stored`]. It is sized for batches of
+    /// `batch_bytes` and `batch_records`, so that their entries fit after it, and the read does not end far inside a batch.
+    pub(crate) fn space_for_stored(
+        &mut self,
+        batch_bytes: usize,
+        batch_records: usize,
+    ) -> &mut [u8] {
         debug_assert_eq!(self.entries, 0, "the stored batches are the first entry");
         // Positions have 32 bits.
         let len = self.buffer.len().min(i32::MAX as usize);
-        let end = len - (len / 3).min(IN_PLACE_ENTRIES_BYTES_MAX);
-        self.buffer.get_mut(STORED_AT..end).unwrap_or_default()
+        let free = len.saturating_sub(STORED_AT + ALIGNMENT);
+        // The next batches may be a little larger.
+        let batch_bytes = batch_bytes + batch_bytes / 32;
+        let batches = free / (batch_bytes + batch_records * IN_PLACE_ENTRY_BYTES).max(1);
+        let space = STORED_AT..STORED_AT + batches * batch_bytes;
+        self.buffer.get_mut(space).unwrap_or_default()
     }
 
     /// Makes an entry of the first `len` bytes of [`Self::space_for_stored`]. `add_records` gets those bytes, and a writer for the entries
@@ -406,10 +415,9 @@ impl<'b> PackedWriter<'b> {
         position: usize,
         facts: BatchFacts,
     ) -> bool {
-        const FIXED_BYTES: usize = ENTRY_HEAD_BYTES + POSITIONS_BYTES;
         let record = parts.of(source, &facts);
         let headers_len = header_area_bytes(&record);
-        let entry_len = FIXED_BYTES + headers_len.next_multiple_of(ALIGNMENT);
+        let entry_len = IN_PLACE_ENTRY_BYTES + headers_len.next_multiple_of(ALIGNMENT);
         let entry = self.buffer.get_mut(self.at..self.at + entry_len);
         let Some((head, body)) = entry.and_then(<[u8]>::split_first_chunk_mut) else {
             return false;

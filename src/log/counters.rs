@@ -29,7 +29,7 @@ pub(crate) struct LogCounters {
     unread_deleted: AtomicU64,
     retention_percent: AtomicU64,
     /// Whether the cleaner has completed a pass since the last `klog_clean` of this log.
-    pub(super) has_unreported_pass: AtomicBool,
+    has_unreported_pass: AtomicBool,
     bytes_out: AtomicU64,
     _padding: [u64; 7],
 }
@@ -116,6 +116,11 @@ impl LogCounters {
     /// Returns the value of [`Self::set_retention_percent`], or 0 before the first retention pass.
     pub(super) fn retention_percent(&self) -> u64 {
         self.retention_percent.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn swap_unreported_pass(&self, is_unreported: bool) -> bool {
+        self.has_unreported_pass
+            .swap(is_unreported, Ordering::Relaxed)
     }
 
     pub(super) fn counts(&self) -> LogCounts {

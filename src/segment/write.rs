@@ -146,6 +146,7 @@ impl SegmentWriter {
 
     /// Returns whether either index is full, in which case the next append rolls the segment (tests/spec/log.md 2.9).
     #[must_use]
+    #[inline]
     pub fn is_index_full(&self) -> bool {
         self.indexes()
             .is_some_and(|g| g.is_offset_index_full() || g.is_time_index_full())
@@ -166,6 +167,7 @@ impl SegmentWriter {
 
     /// Writes whole batches after the end of the segment. They are not part of it until [`Self::commit`]. After an error some bytes may
     /// have been written, and the caller must truncate them with [`Self::truncate_file`].
+    #[inline]
     pub fn store(&mut self, bytes: &[u8]) -> Result<()> {
         let file = &*self.segment.file;
         let end = self.segment.size_bytes();

@@ -209,7 +209,7 @@ impl File for PooledFile {
     }
 
     fn pin(&self, range: Range<u64>, memory: PinMemory) -> Result<PinnedBytes> {
-        self.handle()?.file.pin(range, memory)
+        self.with_handle(|handle| handle.file.pin(range, memory))
     }
 
     fn is_pinned_beyond(&self, len: u64) -> Result<bool> {

@@ -299,6 +299,8 @@ impl Log {
     }
 
     /// Writes validated batches, and flushes them if that is due.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "it is on the path of every append")]
     fn write(
         &self,
         mut incoming: Incoming<'_>,

@@ -102,8 +102,7 @@ impl Log {
 
     /// Sets whether a cleaner pass has yet to be reported to the program, and returns the previous value.
     pub(crate) fn swap_unreported_pass(&self, is_unreported: bool) -> bool {
-        let flag = &self.counters.has_unreported_pass;
-        flag.swap(is_unreported, std::sync::atomic::Ordering::Relaxed)
+        self.counters.swap_unreported_pass(is_unreported)
     }
 
     /// Returns the log's size after the last retention pass, in percent of `retention.bytes`. Returns 0 before the first pass, and if

@@ -18,7 +18,7 @@ use crate::log::{FirstBatch, ReadOptions};
 use crate::segment::POINT_BYTES_MAX;
 use crate::types::Offset;
 
-/// Batches are read in place only if their records take this many bytes on average. Otherwise the entries may not fit beside them.
+/// Batches are read in place only if their records take this many bytes on average. Smaller ones cost little to copy.
 const IN_PLACE_RECORD_BYTES_MIN: usize = 112;
 
 /// The records of the plain batches that a caller has taken.
@@ -26,8 +26,15 @@ const IN_PLACE_RECORD_BYTES_MIN: usize = 112;
 pub(crate) struct Taken {
     pub(crate) count: usize,
     pub(crate) first_offset: Option<Offset>,
-    /// The size of their batches.
+    batches: usize,
+    /// The size of the batches.
     bytes: usize,
+}
+
+impl Taken {
+    fn is_worth_reading_in_place(&self) -> bool {
+        self.count > 0 && self.bytes >= self.count * IN_PLACE_RECORD_BYTES_MIN
+    }
 }
 
 /// Converts the records of plain batches.
@@ -98,6 +105,7 @@ fn take_plain(read: &[u8], next: &mut Offset, max: usize, sink: &mut impl Record
         }
         taken.first_offset = first_offset;
         taken.count += header.record_count.unsigned_abs() as usize;
+        taken.batches += 1;
         taken.bytes += bytes.len();
         *next = header.last_offset.saturating_next().max(*next);
     }
@@ -265,24 +273,31 @@ impl Cursor {
         allows_in_place: bool,
     ) -> Result<Option<Taken>> {
         // What a read in place cannot use must be read again. So it is tried only after a call that it would have served.
-        if std::mem::take(&mut self.had_large_plain_records)
+        if let Some(last) = self.last_packed.take()
             && allows_in_place
             && self.next_batch_at >= self.filled
             && self.begin_plain_call()?
-            && let Some(taken) = self.read_in_place(writer, max)
+            && let Some(taken) = self.read_in_place(writer, max, last)
         {
             return Ok(Some(taken));
         }
         let taken = self.take_plain_batches(&mut Packing::<false>(writer), max)?;
-        self.had_large_plain_records = taken.is_some_and(|taken| {
-            taken.count > 0 && taken.bytes >= taken.count * IN_PLACE_RECORD_BYTES_MIN
-        });
+        self.last_packed = taken.filter(Taken::is_worth_reading_in_place);
         Ok(taken)
     }
 
     /// Reads batches into the empty `writer`, and adds entries for those that are plain. Returns `None`, without advancing, if there is
     /// none or anything is unusual. The general path then reads again, and reports what it finds.
-    fn read_in_place(&mut self, writer: &mut PackedWriter<'_>, max: usize) -> Option<Taken> {
+    fn read_in_place(
+        &mut self,
+        writer: &mut PackedWriter<'_>,
+        max: usize,
+        last: Taken,
+    ) -> Option<Taken> {
+        let space = writer.space_for_stored(
+            last.bytes.div_ceil(last.batches),
+            last.count.div_ceil(last.batches),
+        );
         let options = ReadOptions {
             max_bytes: self.next_read_bytes(),
             first_batch: FirstBatch::Always,
@@ -290,10 +305,7 @@ impl Cursor {
             ..ReadOptions::default()
         };
         let rewrites = self.log.published.rewrite_count();
-        let read = self
-            .log
-            .read(self.next, writer.space_for_stored(), &options)
-            .ok()?;
+        let read = self.log.read(self.next, space, &options).ok()?;
         if self.log.refresher.is_some() {
             self.log.refresh_if_overwritten().ok()?;
         }
@@ -312,7 +324,10 @@ impl Cursor {
         }
         self.next = next;
         self.last_read_bytes = options.max_bytes;
-        self.had_large_plain_records = taken.bytes == read.bytes;
+        // A batch that was not taken may need the general path, and would then be read once more.
+        let has_taken_most = taken.bytes >= read.bytes - read.bytes / 8;
+        self.last_packed =
+            Some(taken).filter(|taken| has_taken_most && taken.is_worth_reading_in_place());
         Some(taken)
     }
 }

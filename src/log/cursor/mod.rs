@@ -80,7 +80,6 @@ pub enum ControlRecords {
 }
 
 /// A position in a log, from which records are read in offset order.
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Cursor {
     log: Arc<Log>,
     options: CursorOptions,
@@ -98,8 +97,8 @@ pub struct Cursor {
     last_read_bytes: usize,
     /// The size of the batch that the last *point read* has fetched, as an estimate for the next one. Such a read fetches a single batch.
     last_point_bytes: usize,
-    /// Whether the last packed call has returned plain batches that would have been worth reading in place.
-    had_large_plain_records: bool,
+    /// What the last packed call has returned, if that was worth reading in place.
+    last_packed: Option<fast::Taken>,
     /// The position in `buffer` of the next batch to decode. Setting it to `filled` discards the rest of the buffer.
     next_batch_at: usize,
     decoder: RecordDecoder,
@@ -165,7 +164,7 @@ impl Log {
             filled: 0,
             last_read_bytes: 0,
             last_point_bytes: 512,
-            had_large_plain_records: false,
+            last_packed: None,
             next_batch_at: 0,
             decoder,
             aborted: Aborted::default(),
@@ -277,7 +276,7 @@ impl Cursor {
         self.next = offset;
         self.filled = 0;
         self.last_read_bytes = 0;
-        self.had_large_plain_records = false;
+        self.last_packed = None;
         self.next_batch_at = 0;
         self.current = None;
         self.inner_bound = None;

@@ -15,6 +15,7 @@
 //! - The *rank* of an append says how much of the directory's reserved space it may use.
 //! - `may_flush` is true if the append is synced or `flush.messages` is set, so that a flush may follow it.
 //! - Open files share a *pool* of file descriptors. To open one file, the pool may close another, and may have to sync it first.
+#![allow(clippy::inline_always)] // After the system call, the processor mispredicts the return from each function around it.
 
 use std::ops::Range;
 
@@ -111,6 +112,7 @@ impl Stamped<'_> {
 impl WriterGuard<'_> {
     /// Assigns offsets, checks producers, rolls if necessary, and writes the batches. `version` is the transaction version of any
     /// transaction markers among them.
+    #[inline(always)]
     pub(crate) fn attempt_append(
         &mut self,
         incoming: &mut Incoming<'_>,
@@ -214,7 +216,7 @@ impl WriterGuard<'_> {
     }
 
     /// Rolls if necessary, announces the offsets to the `witness`, and writes the checked batches.
-    #[inline]
+    #[inline(always)]
     fn roll_and_write(
         &mut self,
         stamped: &Stamped<'_>,
@@ -246,7 +248,6 @@ impl WriterGuard<'_> {
     /// Rolls if necessary, and adds a new writer to the writer history if this append needs one. Returns `None` if the batches can be
     /// written now, and otherwise the step that the caller must take first.
     #[inline(always)]
-    #[expect(clippy::inline_always, reason = "it is on the path of every append")]
     pub(super) fn prepare_write(
         &mut self,
         stamped: &Stamped<'_>,
@@ -325,7 +326,6 @@ impl WriterGuard<'_> {
 
     /// Rolls if the batches need a new segment. Returns [`RollStep::Done`] also if no roll is due.
     #[inline(always)]
-    #[expect(clippy::inline_always, reason = "it is on the path of every append")]
     fn maybe_roll(
         &mut self,
         stamped: &Stamped<'_>,
@@ -347,7 +347,6 @@ impl WriterGuard<'_> {
     }
 
     #[inline(always)]
-    #[expect(clippy::inline_always, reason = "it is on the path of every append")]
     fn is_roll_due(&mut self, stamped: &Stamped<'_>, config: &LogConfig) -> Result<bool> {
         let state = &mut *self.state;
         let rolling_timestamp = state.active.rolling_timestamp()?;
@@ -388,6 +387,7 @@ impl WriterGuard<'_> {
 
     /// Writes and publishes batches. After a failure the log is unchanged, or rejects appends until it is reopened, so that no
     /// append follows a partial batch.
+    #[inline(always)]
     fn write(
         &mut self,
         stamped: &Stamped<'_>,
