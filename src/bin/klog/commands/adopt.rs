@@ -29,7 +29,7 @@ Examples:
 /// dropped, because the broker assigns the same producer ids to other clients. SRC keeps its log.
 ///
 /// Stop the whole cluster and adopt on every replica. Records that the topic's retention would delete at once
-/// are refused. A warning names the other replicas, and a configuration that does not fit the kind of a store's topic.
+/// are refused. So is a configuration that would lose what a store's topic keeps. A warning names the other replicas.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct AdoptArgs {

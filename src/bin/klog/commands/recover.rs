@@ -16,7 +16,7 @@ Examples:
 /// Recover every log as a broker does at startup, then shut down cleanly.
 ///
 /// Also copies the offsets of consumer processes into __consumer_offsets, where a broker finds them. Name all of the
-/// owner's log directories, because that log is created if they lack it. In a store, a corrupt log stays unchanged
+/// owner's log directories, because that log is created if they lack it. Except in a broker's partition, a corrupt log stays unchanged
 /// and is reported; `klog repair` salvages it.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]

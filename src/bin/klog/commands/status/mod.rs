@@ -36,7 +36,7 @@ Examples:
 ///
 /// For a store, a terminal shows a summary: what needs attention, how full it is, and a table of topics and groups.
 ///
-/// Only a store keeps its size limit in the directory. Pass any other with --config or --properties, like the owner's other manager keys.
+/// Pass the owner's manager keys that the directory does not store with --config or --properties.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct StatusArgs {
