@@ -74,10 +74,10 @@ ci-all: ## Run everything that CI ever runs: test, gates and test-more. A releas
 test-long: ## Run fuzzers, sanitizers and many more seeds. Takes hours.
 	@tests/run/parts $(or $(PARTS),long)
 
-header: ## Render include/klog.h from src/ffi, and the list of exported functions from it.
+header: ## Render klog.h and klog_store.h from src/ffi, and the list of exported functions from them.
 	tests/run/cargo-test --quiet --test abi --no-run
-	cp "$$(ls -t $(TARGET)/debug/build/klog-*/out/klog.h | head -1)" include/klog.h
-	awk -f packaging/map.awk packaging/klog.map include/klog.h > $(TARGET)/klog.map
+	cp "$$(dirname "$$(ls -t $(TARGET)/debug/build/klog-*/out/klog.h | head -1)")"/klog*.h include
+	awk -f packaging/map.awk packaging/klog.map include/klog.h include/klog_store.h > $(TARGET)/klog.map
 	mv $(TARGET)/klog.map packaging/klog.map
 
 config-docs: ## Generate docs/reference/configuration.md from the key table.

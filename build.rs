@@ -1,5 +1,5 @@
 //! Sets what cargo does not: the soname of the shared library, and that it is never unloaded. With the feature `header`
-//! renders the C header into OUT_DIR.
+//! renders the C headers into OUT_DIR.
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
@@ -81,7 +81,7 @@ mod header {
 
     pub(super) fn render() {
         let root = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it"));
-        let out = PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo sets it")).join("klog.h");
+        let out = PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo sets it"));
         println!("cargo:rerun-if-changed=cbindgen.toml");
         let config = cbindgen::Config::from_file(root.join("cbindgen.toml"))
             .expect("cbindgen.toml is readable");
@@ -98,10 +98,41 @@ mod header {
         let flat = String::from_utf8(flat).expect("the sources are UTF-8");
         println!("cargo:rerun-if-changed={SECTIONS}");
         let sections = std::fs::read_to_string(root.join(SECTIONS)).expect("it is readable");
-        std::fs::write(out, arrange(&flat, &prelude, &sections)).expect("OUT_DIR is writable");
+        let (log, store) = sections.split_once("== klog_store.h").expect("it has both");
+        let (head, body) = flat.split_once(&prelude).expect("cbindgen copies it");
+        let mut left: Vec<_> = body.split("\n\n").filter_map(Item::parse).collect();
+        let log = arrange(&[head, &prelude].concat(), log, &mut left) + LOG_END;
+        let store = arrange(STORE_HEAD, store, &mut left) + STORE_END;
+        let missing: Vec<_> = left.iter().map(|item| item.name).collect();
+        assert!(missing.is_empty(), "add these to {SECTIONS}: {missing:?}");
+        for (name, text) in [("klog.h", log), ("klog_store.h", store)] {
+            std::fs::write(out.join(name), text).expect("OUT_DIR is writable");
+        }
     }
 
     const SECTIONS: &str = "src/ffi/sections.txt";
+
+    /// Each header includes the other, so a program may name either.
+    const LOG_END: &str = "#include \"klog_store.h\"\n\n#endif  /* KLOG_H */\n";
+    const STORE_END: &str = "#endif  /* KLOG_STORE_H */\n";
+    const STORE_HEAD: &str = r#"/*
+ * klog_store.h: durable queues, event histories and tables on klog's log.
+ *
+ * A send is durable when it returns, and several processes may share the directory. docs/using/store.md introduces the store.
+ * klog.h includes this file, and has the conventions of all calls, the statuses and the shared types.
+ *
+ * This file is generated from src/ffi by `make header`. Do not edit it.
+ *
+ * CONTENTS
+ *
+ * @CONTENTS@
+ */
+
+#ifndef KLOG_STORE_H
+#define KLOG_STORE_H
+
+#include "klog.h"
+"#;
 
     /// A constant, a type or a function, with its comment.
     struct Item<'a> {
@@ -149,10 +180,9 @@ mod header {
         true
     }
 
-    /// Regroups cbindgen's output, which has all constants, then all types, then all functions.
-    fn arrange(flat: &str, prelude: &str, sections: &str) -> String {
-        let (head, body) = flat.split_once(prelude).expect("cbindgen copies it");
-        let mut left: Vec<_> = body.split("\n\n").filter_map(Item::parse).collect();
+    /// Returns `head`, followed by the items of `sections`, which it takes from `left`. cbindgen's own order is all constants, then all
+    /// types, then all functions.
+    fn arrange(head: &str, sections: &str, left: &mut Vec<Item<'_>>) -> String {
         let (mut contents, mut body) = (Vec::new(), String::new());
         for line in sections.lines().filter(|line| !line.starts_with('#')) {
             if line.starts_with(|c: char| !c.is_whitespace()) {
@@ -169,16 +199,14 @@ mod header {
                     Some(prefix) => name.starts_with(prefix),
                     None => name == pattern,
                 };
-                let is_known = place(&mut left, &matches, &mut body);
+                let is_known = place(left, &matches, &mut body);
                 assert!(is_known, "{SECTIONS}: nothing is left for {pattern}");
-                while place(&mut left, &matches, &mut body) {}
+                while place(left, &matches, &mut body) {}
             }
         }
-        let missing: Vec<_> = left.iter().map(|item| item.name).collect();
-        assert!(missing.is_empty(), "add these to {SECTIONS}: {missing:?}");
         let head = head.replace("@CONTENTS@", &contents.join("\n * "));
         format!(
-            "{head}{prelude}\n#ifdef __cplusplus\nextern \"C\" {{\n#endif\n\n{body}#ifdef __cplusplus\n}}\n#endif\n\n#endif  /* KLOG_H */\n"
+            "{head}\n#ifdef __cplusplus\nextern \"C\" {{\n#endif\n\n{body}#ifdef __cplusplus\n}}\n#endif\n\n"
         )
     }
 }

@@ -4,49 +4,38 @@
  * Opens Kafka log directories in process to append, read, compact and recover. A stock Kafka 4.4.0 broker can load what
  * klog writes.
  *
- * WHICH API IS FOR YOU
- *
- * The log API is Kafka's log: klog_manager_open, klog_append, klog_cursor_open and klog_clean. It has Kafka's partitions,
- * offsets and configuration keys, and the program decides when to flush. docs/using/guide.md introduces it.
- *
- * The store builds durable queues, event histories and tables on that log: klog_store_open, klog_store_send and
- * klog_store_subscribe. A send is durable when it returns, and several processes may share the directory.
- * docs/using/store.md introduces it.
+ * This is the log API, which docs/using/guide.md introduces. The store, which builds queues and tables on it, is in
+ * klog_store.h. This file includes that one.
  *
  * This file is generated from src/ffi by `make header`. Do not edit it. docs/reference/bindings.md shows how to call it from another
  * language.
  *
  * CONTENTS
  *
- * The first two sections have the basic calls of each API. A type is defined before the first function that uses it.
+ * Most programs need only the first five sections, which have the calls of the samples append.c, fetch.c, retention.c and
+ * compaction.c. A type is defined before the first function that uses it.
  *
- *  1. The store: open, send, receive, acknowledge
- *  2. The log: open, append, read, clean
- *  3. Cancellation
- *  4. Store: keys and tables
- *  5. Store: transactions
- *  6. Store: unique jobs
- *  7. Store: scheduled sends
- *  8. Store: jobs and groups
- *  9. Store: event loops and warnings
- * 10. Store: status, backup and topics
- * 11. Store: packed records, for bindings
- * 12. Log: configuration
- * 13. Log: more ways to append
- * 14. Log: atomic writes
- * 15. Log: cursors and views
- * 16. Log: reading a whole topic
- * 17. Log: consumer groups
- * 18. Log: tables
- * 19. Log: waiting
- * 20. Log: offsets, epochs and truncation
- * 21. Log: retention and compaction
- * 22. Log: directories and moves
- * 23. Log: verification and backup
- * 24. Log: metrics and events
- * 25. Encoding and decoding batches
- * 26. Versions
- * 27. Statuses and error flags
+ *  1. Open and close
+ *  2. Append
+ *  3. Fetch
+ *  4. Retention
+ *  5. Compaction
+ *  6. More ways to append
+ *  7. More ways to read
+ *  8. Reading a whole topic
+ *  9. Consumer groups
+ * 10. Waiting and cancellation
+ * 11. Tables
+ * 12. Atomic writes
+ * 13. More configuration
+ * 14. Truncation, deletion and background work
+ * 15. Directories
+ * 16. Verification and backup
+ * 17. Metrics and events
+ * 18. Statuses and versions
+ * 19. For a binding: packed records
+ * 20. For a broker: encoded batches
+ * 21. For a broker: producers, replication and directory ids
  *
  * CONVENTIONS
  *
@@ -160,7 +149,7 @@ extern "C" {
 #endif
 
 /* ==============================================================================================================
- * 1. The store: open, send, receive, acknowledge
+ * 1. Open and close
  * ============================================================================================================== */
 
 /**
@@ -172,667 +161,6 @@ extern "C" {
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.
  */
 typedef int32_t klog_status;
-
-/**
- * Options of a store. Every field except struct_size defaults to zero.
- */
-typedef struct {
-    /**
-     * sizeof(klog_store_options).
-     */
-    uint32_t struct_size;
-    /**
-     * KLOG_STORE_ bits.
-     */
-    uint32_t flags;
-    /**
-     * The size limit, at least 1 MiB. It is stored: 0 keeps the stored one, and -1 removes it.
-     */
-    int64_t max_bytes;
-    /**
-     * Reserved; must be 0.
-     */
-    uint64_t reserved[4];
-} klog_store_options;
-
-/**
- * Handle of a cancellation token (klog_cancel_create).
- */
-typedef struct {
-    /**
-     * Opaque.
-     */
-    uint64_t id;
-} klog_cancel;
-
-/**
- * How long a call of a store waits for records or space. A null pointer means no limit.
- *
- * If another process owns the store, a call waits for its answer up to 2 seconds beyond a positive timeout or a cancellation, and
- * at most 30 seconds. It then fails with KLOG_ERR_TIMED_OUT or KLOG_ERR_CANCELLED, and a write with KLOG_ERR_OUTCOME_UNKNOWN.
- * Without a timeout, the calls of a subscription and a commit that acknowledges wait on, with a warning, until the subscription is
- * closed or the token of its latest receive is fired. They also wait while the store recovers from an I/O error.
- */
-typedef struct {
-    /**
-     * 0: do not wait. -1: no limit.
-     */
-    int64_t timeout_ms;
-    /**
-     * A token that ends the call, or the null handle.
-     */
-    klog_cancel cancel;
-    /**
-     * KLOG_CALL_ bits.
-     */
-    uint32_t flags;
-    /**
-     * Reserved; must be 0.
-     */
-    uint32_t reserved;
-} klog_call;
-
-/**
- * Handle of a store.
- */
-typedef struct {
-    /**
-     * Opaque.
-     */
-    uint64_t id;
-} klog_store;
-
-/**
- * Error details. The caller allocates the struct and sets struct_size. It is written only when a call does not return
- * KLOG_OK. It contains no pointers and needs no cleanup.
- */
-typedef struct {
-    /**
-     * In: size of the caller's struct; a multiple of 8, from 64 to 65536.
-     */
-    uint32_t struct_size;
-    /**
-     * The status that the call returned.
-     */
-    klog_status status;
-    /**
-     * Kafka 4.4.0's error code for the same failure, or 0 if there is none.
-     */
-    int32_t kafka_code;
-    /**
-     * The errno value, or 0.
-     */
-    int32_t os_errno;
-    /**
-     * KLOG_ERRF_ bits.
-     */
-    uint32_t flags;
-    /**
-     * Partition concerned, -1 if none.
-     */
-    int32_t partition;
-    /**
-     * Record offset concerned, -1 if none.
-     */
-    int64_t offset;
-    /**
-     * Byte position concerned, in a file or buffer; -1 if none.
-     */
-    int64_t position;
-    /**
-     * Index of the record in the input, or line of a text; -1 if none.
-     */
-    int32_t record_index;
-    /**
-     * Bytes of message, without its NUL.
-     */
-    uint32_t message_len;
-    /**
-     * Bytes of path, without its NUL.
-     */
-    uint32_t path_len;
-    /**
-     * Reserved; must be 0.
-     */
-    uint32_t reserved0;
-    /**
-     * Reserved; must be 0.
-     */
-    uint64_t reserved1;
-    /**
-     * One sentence in English, NUL-terminated UTF-8. Every status has one, also KLOG_ERR_END.
-     */
-    char message[448];
-    /**
-     * File or directory concerned, raw bytes, NUL-terminated; empty if none.
-     */
-    char path[512];
-} klog_error;
-
-/**
- * Opens the store in dir, which is created and recovered as necessary. Several processes may open it at once. The call
- * waits while the command has the directory, and returns KLOG_ERR_DIR_LOCKED if a manager or an exclusive store has it.
- * A broker's directory opens read-only.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). dir and out are required; opts, call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_open(const char *dir,
-                            size_t dir_len,
-                            const klog_store_options *opts,
-                            const klog_call *call,
-                            klog_store *out,
-                            klog_error *err);
-
-/**
- * Store: only read. It never becomes the owner, has no groups, and also sees records that are not synced yet.
- */
-#define KLOG_STORE_READ_ONLY 1
-
-/**
- * Store: this handle's sends return before they are synced, which follows within 100 ms, and it receives such records.
- */
-#define KLOG_STORE_DEFER_SYNC 2
-
-/**
- * Store: other processes cannot open it, and get KLOG_ERR_DIR_LOCKED.
- */
-#define KLOG_STORE_EXCLUSIVE 4
-
-/**
- * Store: whenever this handle recovers the files, it drops corrupt ranges instead of failing their topic.
- */
-#define KLOG_STORE_SALVAGE 8
-
-/**
- * Store: enable klog_store_events, which then gets the warnings in place of standard error.
- */
-#define KLOG_STORE_EVENTS 16
-
-/**
- * What a declaration states about a topic. A zero field keeps what is stored.
- */
-typedef struct {
-    /**
-     * sizeof(klog_topic_options).
-     */
-    uint32_t struct_size;
-    /**
-     * The number of partitions, which cannot change. A new topic has 1 by default.
-     */
-    uint32_t partitions;
-    /**
-     * The size limit of all its partitions together, or -1 for none.
-     */
-    int64_t max_bytes;
-    /**
-     * The age at which records are deleted, read or not, or -1 for none.
-     */
-    int64_t max_age_ms;
-    /**
-     * Groups that will subscribe later, separated by commas. NUL-terminated; may be null.
-     */
-    const char *groups;
-    /**
-     * Lines of KEY=VALUE with the Kafka keys compression.type, compression.*.level, max.message.bytes and delete.retention.ms.
-     * NUL-terminated; may be null.
-     */
-    const char *config;
-    /**
-     * Reserved; must be 0.
-     */
-    uint64_t reserved[4];
-} klog_topic_options;
-
-/**
- * Creates a topic of a KLOG_TOPIC_ kind, or changes what opts states. Call it at each start. Another kind or partition
- * count than the stored one is KLOG_ERR_INVALID_CONFIG. With KLOG_TOPIC_EXISTING the topic must exist, and may have any
- * kind or none.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic is required; opts, call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_declare(klog_store store,
-                               const char *topic,
-                               size_t topic_len,
-                               uint32_t kind,
-                               const klog_topic_options *opts,
-                               const klog_call *call,
-                               klog_error *err);
-
-/**
- * Topic: whatever kind it has.
- */
-#define KLOG_TOPIC_EXISTING 0
-
-/**
- * Topic: keeps a record until every group has acknowledged it.
- */
-#define KLOG_TOPIC_QUEUE 1
-
-/**
- * Topic: deletes its oldest records when space is needed. It or the store needs a size limit.
- */
-#define KLOG_TOPIC_RING 2
-
-/**
- * Topic: keeps every record.
- */
-#define KLOG_TOPIC_HISTORY 3
-
-/**
- * Topic: keeps the latest record of each key.
- */
-#define KLOG_TOPIC_TABLE 4
-
-/**
- * One header of a record.
- */
-typedef struct {
-    /**
-     * The header's name, in UTF-8. May be null only if key_len is 0.
-     */
-    const char *key;
-    /**
-     * Length of key in bytes.
-     */
-    uint64_t key_len;
-    /**
-     * The header's value; may be null.
-     */
-    const void *value;
-    /**
-     * Length of value in bytes.
-     */
-    uint64_t value_len;
-} klog_header;
-
-/**
- * A record. A null key means no key, and a null value is a tombstone. A non-null pointer with length 0 is empty.
- */
-typedef struct {
-    /**
-     * The key.
-     */
-    const void *key;
-    /**
-     * Bytes of the key.
-     */
-    uint64_t key_len;
-    /**
-     * The value.
-     */
-    const void *value;
-    /**
-     * Bytes of the value.
-     */
-    uint64_t value_len;
-    /**
-     * The headers, in order.
-     */
-    const klog_header *headers;
-    /**
-     * Number of headers.
-     */
-    uint64_t header_count;
-    /**
-     * The record's offset. Set by reads, ignored by appends.
-     */
-    int64_t offset;
-    /**
-     * Milliseconds since 1970. An append uses it only with KLOG_RECORD_HAS_TIMESTAMP. Without that flag it must be 0 or
-     * KLOG_TIMESTAMP_NOW, and both mean now.
-     */
-    int64_t timestamp_ms;
-    /**
-     * Leader epoch of its batch, -1 for none. Set by reads, ignored by appends.
-     */
-    int32_t leader_epoch;
-    /**
-     * Its sequence number, -1 for none. Set by reads, ignored by appends.
-     */
-    int32_t sequence;
-    /**
-     * KLOG_RECORD_ bits.
-     */
-    uint32_t flags;
-    /**
-     * Reserved; must be 0.
-     */
-    uint32_t reserved;
-} klog_record;
-
-/**
- * Where a record is stored.
- */
-typedef struct {
-    /**
-     * Its offset.
-     */
-    int64_t offset;
-    /**
-     * Its partition.
-     */
-    int32_t partition;
-    /**
-     * Reserved; 0.
-     */
-    uint32_t reserved;
-} klog_position;
-
-/**
- * Stores all records or none, durably. Keys choose the partitions. In a table a null value deletes its key. positions
- * receives one entry for each record.
- *
- * The call waits while the store is full. It returns KLOG_ERR_LOG_FULL, or KLOG_ERR_NO_SPACE for a full disk, at the
- * timeout, and at once if no consumer or expiry can free space. After KLOG_ERR_OUTCOME_UNKNOWN the records may be
- * stored; after any other error they are not.
- *
- * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic and records are required; call, positions and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_send(klog_store store,
-                            const char *topic,
-                            size_t topic_len,
-                            const klog_record *records,
-                            size_t count,
-                            const klog_call *call,
-                            klog_position *positions,
-                            klog_error *err);
-
-/**
- * One delivery of a record. It has no pointers, and can be copied and kept.
- */
-typedef struct {
-    /**
-     * Opaque. It identifies the delivery to klog_store_ack.
-     */
-    uint64_t token[4];
-    /**
-     * How many records before this one were deleted unread, or skipped as corrupt.
-     */
-    uint64_t missed;
-    /**
-     * The record's partition.
-     */
-    int32_t partition;
-    /**
-     * The number of this attempt in a work queue, from 1. Otherwise 1.
-     */
-    uint32_t attempt;
-} klog_delivery;
-
-/**
- * A record that a store returns.
- */
-typedef struct {
-    /**
-     * Its key, value, headers, offset and timestamp.
-     */
-    klog_record record;
-    /**
-     * Its partition, and what acknowledges it.
-     */
-    klog_delivery delivery;
-} klog_message;
-
-/**
- * Returns the latest record of a key in a table or a history. If the key is absent, out->record.value is null. The
- * pointers are valid until this thread's next klog_store_get or klog_txn_get returns.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic, key and out are required; call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_get(klog_store store,
-                           const char *topic,
-                           size_t topic_len,
-                           const void *key,
-                           size_t key_len,
-                           const klog_call *call,
-                           klog_message *out,
-                           klog_error *err);
-
-/**
- * Options of a subscription. Every field except struct_size defaults to zero.
- */
-typedef struct {
-    /**
-     * sizeof(klog_subscribe_options).
-     */
-    uint32_t struct_size;
-    /**
-     * KLOG_SUBSCRIBE_ bits.
-     */
-    uint32_t flags;
-    /**
-     * Where a plain reader or a new group starts: a KLOG_START_ constant.
-     */
-    uint32_t start;
-    /**
-     * With KLOG_SUBSCRIBE_WORK, the attempts before a record becomes a dead letter. Default: 5.
-     */
-    uint32_t attempts;
-    /**
-     * The offset or the time for start.
-     */
-    int64_t start_at;
-    /**
-     * With KLOG_SUBSCRIBE_WORK, how long a worker may hold a record before the attempt counts as failed. Default: no limit.
-     */
-    int64_t time_limit_ms;
-    /**
-     * With KLOG_SUBSCRIBE_WORK, the delays after the first, second and later failed attempts. The last one repeats.
-     */
-    const int64_t *delays_ms;
-    /**
-     * The number of delays. With 0 they are 1 s, 10 s, 2 min and 15 min.
-     */
-    uint64_t delay_count;
-    /**
-     * Reserved; must be 0.
-     */
-    uint64_t reserved[4];
-} klog_subscribe_options;
-
-/**
- * Handle of a subscription to a topic of a store.
- */
-typedef struct {
-    /**
-     * Opaque.
-     */
-    uint64_t id;
-} klog_subscription;
-
-/**
- * Subscribes to a whole topic from the position of group, which is created if necessary. A group has one active member,
- * which receives each partition in order; the others wait until it leaves. With KLOG_SUBSCRIBE_WORK all members receive
- * records, and a group cannot be used both ways at once (KLOG_ERR_BUSY). An empty group gives a plain reader, which
- * acknowledges nothing.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic, group and out are required; opts, call and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_subscribe(klog_store store,
-                                 const char *topic,
-                                 size_t topic_len,
-                                 const char *group,
-                                 size_t group_len,
-                                 const klog_subscribe_options *opts,
-                                 const klog_call *call,
-                                 klog_subscription *out,
-                                 klog_error *err);
-
-/**
- * Subscription: share the group with other workers, and answer each record. Records with one key run one at a time, in order.
- */
-#define KLOG_SUBSCRIBE_WORK 1
-
-/**
- * Subscription: return KLOG_ERR_END after the records that the topic has now. For work, once no record is unfinished.
- */
-#define KLOG_SUBSCRIBE_STOP_AT_END 2
-
-/**
- * Subscription: count corrupt records as missed, instead of failing at them.
- */
-#define KLOG_SUBSCRIBE_SKIP_CORRUPT 4
-
-/**
- * Start: at the oldest record.
- */
-#define KLOG_START_EARLIEST 0
-
-/**
- * Start: after the newest record.
- */
-#define KLOG_START_LATEST 1
-
-/**
- * Start: at an offset, in each partition.
- */
-#define KLOG_START_OFFSET 2
-
-/**
- * Start: at the first record with at least this timestamp.
- */
-#define KLOG_START_TIME 3
-
-/**
- * Waits for a record, and returns 1 to max of them. A subscription in order reads ahead, so max can be 1. Each record that
- * a worker receives starts an attempt.
- *
- * The pointers are valid until this thread's next klog_subscription_receive returns, or the thread ends. Those of a
- * worker also stay valid, for any thread, until the record is answered or klog_subscription_close is called. An answer is
- * an acknowledgement, a nack that ends this record's attempt, or the commit of a transaction that acknowledges it. One that
- * returns KLOG_ERR_NOT_HELD counts too, except for a commit with several acknowledgements. Beyond 256 MiB of
- * unanswered records, a subscription drops those that it has kept for longer than its time limit.
- *
- * Returns KLOG_ERR_TIMED_OUT without a record, and KLOG_ERR_END with KLOG_SUBSCRIBE_STOP_AT_END. count may be omitted if
- * max is 1.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). out is required; call, count and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_subscription_receive(klog_subscription subscription,
-                                      const klog_call *call,
-                                      klog_message *out,
-                                      size_t max,
-                                      size_t *count,
-                                      klog_error *err);
-
-/**
- * Acknowledges a record. In a subscription in order this covers the earlier records of its partition. It survives a
- * crash, is synced within 100 ms, and can be repeated. Returns KLOG_ERR_NOT_HELD if the record will be delivered again,
- * because its time limit has passed or its group was reset, and KLOG_ERR_CLOSED if its subscription is closed.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). delivery is required; call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_ack(klog_store store,
-                           const klog_delivery *delivery,
-                           const klog_call *call,
-                           klog_error *err);
-
-/**
- * Ends a worker's attempt without acknowledging the record. how is a KLOG_NACK_ constant. reason goes into the dead
- * letter, and may be empty. delay_ms is for KLOG_NACK_POSTPONE, and otherwise 0. Returns KLOG_ERR_NOT_HELD if the
- * attempt has already ended.
- *
- * After a write of the job has failed for lack of space, postpone it with a delay_ms of -1 and the error's text as the
- * reason. The store then chooses the delay, warns, and reports the group as blocked.
- *
- * A rejected job, or one without a further attempt, becomes a dead letter in the topic TOPIC.dead.GROUP. It has the
- * additional headers klog.topic, klog.partition, klog.offset, klog.attempts and klog.error.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). delivery and reason are required; call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_nack(klog_store store,
-                            const klog_delivery *delivery,
-                            uint32_t how,
-                            int64_t delay_ms,
-                            const char *reason,
-                            size_t reason_len,
-                            const klog_call *call,
-                            klog_error *err);
-
-/**
- * Nack: the attempt has failed. The record is delivered again after its delay, or becomes a dead letter after the last attempt.
- */
-#define KLOG_NACK_RETRY 0
-
-/**
- * Nack: the record becomes a dead letter now.
- */
-#define KLOG_NACK_REJECT 1
-
-/**
- * Nack: the record is delivered again after delay_ms, and the attempt does not count.
- */
-#define KLOG_NACK_POSTPONE 2
-
-/**
- * Nack: an exception has left the loop of the subscription that received the record. If that still holds exactly one record,
- * whichever it is, its attempt has failed. Otherwise nothing changes.
- */
-#define KLOG_NACK_ABANDON 3
-
-/**
- * Nack: as KLOG_NACK_RETRY, for a failure after the program has begun to stop. A last attempt then does not count, so the record
- * becomes no dead letter.
- */
-#define KLOG_NACK_IN_SHUTDOWN 4
-
-/**
- * Nack: the program has begun to stop, and the attempt continues. If it is the last, it no longer counts, so that its time limit
- * makes no dead letter.
- */
-#define KLOG_NACK_SPARE 5
-
-/**
- * Acknowledges count jobs of a worker, and receives up to as many, as far as they can start at once. That takes one request and
- * one write, which the threads of this subscription share. received gets their number; call klog_subscription_receive for
- * the rest. The pointers are valid as if that had returned them.
- *
- * It waits for the owner and fails as klog_store_ack_many does with a null call, and then receives nothing. Once the cancel
- * token of the subscription's latest receive is fired, it only acknowledges. deliveries may point into out.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). deliveries, out and received are required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_subscription_ack_and_receive(klog_subscription subscription,
-                                              const klog_delivery *deliveries,
-                                              size_t count,
-                                              klog_message *out,
-                                              size_t *received,
-                                              klog_error *err);
-
-/**
- * Leaves the group. Records that are not acknowledged are delivered again, at no cost of an attempt. Waiting calls
- * return KLOG_ERR_CLOSED.
- *
- * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O).
- */
-klog_status klog_subscription_close(klog_subscription subscription);
-
-/**
- * Closes a store. Its subscriptions leave their groups, and waiting calls return KLOG_ERR_CLOSED. If other processes
- * have the store open, one of them takes over. The handle is closed even if the call fails. Handles of subscriptions and
- * transactions must still be closed.
- *
- * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
- */
-klog_status klog_store_close(klog_store store,
-                             klog_error *err);
-
-/* ==============================================================================================================
- * 2. The log: open, append, read, clean
- * ============================================================================================================== */
 
 /**
  * Handle of a configuration. Handles can be copied freely; id 0 is the null handle.
@@ -904,6 +232,73 @@ typedef struct {
      */
     uint64_t id;
 } klog_manager;
+
+/**
+ * Error details. The caller allocates the struct and sets struct_size. It is written only when a call does not return
+ * KLOG_OK. It contains no pointers and needs no cleanup.
+ */
+typedef struct {
+    /**
+     * In: size of the caller's struct; a multiple of 8, from 64 to 65536.
+     */
+    uint32_t struct_size;
+    /**
+     * The status that the call returned.
+     */
+    klog_status status;
+    /**
+     * Kafka 4.4.0's error code for the same failure, or 0 if there is none.
+     */
+    int32_t kafka_code;
+    /**
+     * The errno value, or 0.
+     */
+    int32_t os_errno;
+    /**
+     * KLOG_ERRF_ bits.
+     */
+    uint32_t flags;
+    /**
+     * Partition concerned, -1 if none.
+     */
+    int32_t partition;
+    /**
+     * Record offset concerned, -1 if none.
+     */
+    int64_t offset;
+    /**
+     * Byte position concerned, in a file or buffer; -1 if none.
+     */
+    int64_t position;
+    /**
+     * Index of the record in the input, or line of a text; -1 if none.
+     */
+    int32_t record_index;
+    /**
+     * Bytes of message, without its NUL.
+     */
+    uint32_t message_len;
+    /**
+     * Bytes of path, without its NUL.
+     */
+    uint32_t path_len;
+    /**
+     * Reserved; must be 0.
+     */
+    uint32_t reserved0;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved1;
+    /**
+     * One sentence in English, NUL-terminated UTF-8. Every status has one, also KLOG_ERR_END.
+     */
+    char message[448];
+    /**
+     * File or directory concerned, raw bytes, NUL-terminated; empty if none.
+     */
+    char path[512];
+} klog_error;
 
 /**
  * Locks the log directories, then loads and recovers their logs. A directory or log that fails to load is left
@@ -1094,6 +489,138 @@ klog_status klog_log_open(klog_manager manager,
 #define KLOG_LOG_DIR_ID 16
 
 /**
+ * Closes the handle; the log stays open in its manager. Waits and waiter entries that use this handle end with
+ * KLOG_ERR_CLOSED.
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
+ */
+klog_status klog_log_close(klog_log log);
+
+/**
+ * Shuts down cleanly: appends the records queued in appenders, flushes all logs, writes checkpoints and clean-shutdown
+ * files, and unlocks the directories. With KLOG_CLOSE_ABANDON nothing is written and queued records are dropped.
+ * Running calls finish first. Waiting calls, and later calls on the manager's logs, cursors, appenders and waiters,
+ * return KLOG_ERR_CLOSED; an event stream first returns its unread warnings. The handle is closed even if an append or
+ * a write fails, and the first error is returned. After a failed write the next open runs recovery. A directory that
+ * went offline after the open returns its error again; one that was offline from the start does not.
+ *
+ * Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: only start the shutdown, -1: no limit). The shutdown then continues
+ * in a library thread, and other calls return KLOG_ERR_CLOSED. Call this function again to wait for the result; flags
+ * are then ignored.
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C4 (may wait). err is nullable.
+ */
+klog_status klog_manager_close(klog_manager manager,
+                               uint32_t flags,
+                               int64_t timeout_ms,
+                               klog_error *err);
+
+/**
+ * klog_manager_close: write nothing and drop the records queued in appenders, as a crash would; the next open
+ * recovers.
+ */
+#define KLOG_CLOSE_ABANDON 1
+
+/* ==============================================================================================================
+ * 2. Append
+ * ============================================================================================================== */
+
+/**
+ * Appends one record without headers and writes its offset to *offset. A null pointer stores a null key or value.
+ *
+ * timestamp_ms is in milliseconds since 1970, or KLOG_TIMESTAMP_NONE. Both 0 and KLOG_TIMESTAMP_NOW mean now.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). key and value are required unless their length is 0; offset and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_append_one(klog_log log,
+                            const void *key,
+                            size_t key_len,
+                            const void *value,
+                            size_t value_len,
+                            int64_t timestamp_ms,
+                            int64_t *offset,
+                            klog_error *err);
+
+/**
+ * One header of a record.
+ */
+typedef struct {
+    /**
+     * The header's name, in UTF-8. May be null only if key_len is 0.
+     */
+    const char *key;
+    /**
+     * Length of key in bytes.
+     */
+    uint64_t key_len;
+    /**
+     * The header's value; may be null.
+     */
+    const void *value;
+    /**
+     * Length of value in bytes.
+     */
+    uint64_t value_len;
+} klog_header;
+
+/**
+ * A record. A null key means no key, and a null value is a tombstone. A non-null pointer with length 0 is empty.
+ */
+typedef struct {
+    /**
+     * The key.
+     */
+    const void *key;
+    /**
+     * Bytes of the key.
+     */
+    uint64_t key_len;
+    /**
+     * The value.
+     */
+    const void *value;
+    /**
+     * Bytes of the value.
+     */
+    uint64_t value_len;
+    /**
+     * The headers, in order.
+     */
+    const klog_header *headers;
+    /**
+     * Number of headers.
+     */
+    uint64_t header_count;
+    /**
+     * The record's offset. Set by reads, ignored by appends.
+     */
+    int64_t offset;
+    /**
+     * Milliseconds since 1970. An append uses it only with KLOG_RECORD_HAS_TIMESTAMP. Without that flag it must be 0 or
+     * KLOG_TIMESTAMP_NOW, and both mean now.
+     */
+    int64_t timestamp_ms;
+    /**
+     * Leader epoch of its batch, -1 for none. Set by reads, ignored by appends.
+     */
+    int32_t leader_epoch;
+    /**
+     * Its sequence number, -1 for none. Set by reads, ignored by appends.
+     */
+    int32_t sequence;
+    /**
+     * KLOG_RECORD_ bits.
+     */
+    uint32_t flags;
+    /**
+     * Reserved; must be 0.
+     */
+    uint32_t reserved;
+} klog_record;
+
+/**
  * The error for one rejected record of an append.
  */
 typedef struct {
@@ -1262,6 +789,26 @@ klog_status klog_append(klog_log log,
                         klog_error *err);
 
 /**
+ * Record: timestamp_ms is valid. Set by reads. If it is not set, an append uses the current time.
+ */
+#define KLOG_RECORD_HAS_TIMESTAMP 1
+
+/**
+ * Record: a control record. Set by reads; not for appends.
+ */
+#define KLOG_RECORD_CONTROL 2
+
+/**
+ * Record: belongs to a transaction. Set by reads, ignored by appends.
+ */
+#define KLOG_RECORD_TRANSACTIONAL 4
+
+/**
+ * Record: its timestamp is the time of the append. Set by reads, ignored by appends.
+ */
+#define KLOG_RECORD_LOG_APPEND_TIME 8
+
+/**
  * Append: use producer_id, producer_epoch and base_sequence.
  */
 #define KLOG_APPEND_HAS_PRODUCER 1
@@ -1342,26 +889,6 @@ klog_status klog_append(klog_log log,
 #define KLOG_COMPRESSION_ZSTD 5
 
 /**
- * Append origin: a client; offsets are assigned.
- */
-#define KLOG_ORIGIN_CLIENT 0
-
-/**
- * Append origin: a follower; offsets are kept.
- */
-#define KLOG_ORIGIN_REPLICATION 1
-
-/**
- * Append origin: a transaction or group coordinator.
- */
-#define KLOG_ORIGIN_COORDINATOR 2
-
-/**
- * Append origin: the leader of a Raft log.
- */
-#define KLOG_ORIGIN_RAFT_LEADER 3
-
-/**
  * Syncs all records below upto_offset (-1: the whole log) to disk and advances the recovery point. A failure takes the
  * log directory offline.
  *
@@ -1372,6 +899,20 @@ klog_status klog_flush(klog_log log,
                        int64_t upto_offset,
                        uint32_t flags,
                        klog_error *err);
+
+/* ==============================================================================================================
+ * 3. Fetch
+ * ============================================================================================================== */
+
+/**
+ * Handle of a cancellation token (klog_cancel_create).
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_cancel;
 
 /**
  * Read options. Every field except struct_size defaults to zero.
@@ -1422,6 +963,46 @@ typedef struct {
      */
     uint64_t reserved[6];
 } klog_read_options;
+
+/**
+ * Handle of a cursor: a read position in a log.
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_cursor;
+
+/**
+ * Opens a cursor at start_offset, which may be inside a batch. The offset is checked by the first read. The options
+ * apply to every read: with a nonzero timeout_ms the cursor waits for new records. opts->cancel applies for as long as
+ * the token is open. start_offset may also be a KLOG_OFFSET_ constant.
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O) or, with KLOG_OFFSET_LAST, C2 (page cache I/O).
+ * opts and err are nullable; out is required, null on failure.
+ */
+KLOG_NODISCARD
+klog_status klog_cursor_open(klog_log log,
+                             int64_t start_offset,
+                             const klog_read_options *opts,
+                             klog_cursor *out,
+                             klog_error *err);
+
+/**
+ * As the offset of a cursor, klog_read, klog_view_open or klog_aborted_txns: the log start offset.
+ */
+#define KLOG_OFFSET_EARLIEST -101
+
+/**
+ * As a cursor's offset: the end of what its isolation can read, so that it returns only new records.
+ */
+#define KLOG_OFFSET_LATEST -102
+
+/**
+ * As a cursor's offset: the last record that it can return, or else KLOG_OFFSET_LATEST. Finding it reads the log.
+ */
+#define KLOG_OFFSET_LAST -103
 
 /**
  * The result of a read.
@@ -1500,6 +1081,39 @@ typedef struct {
      */
     uint64_t reserved[3];
 } klog_read_result;
+
+/**
+ * Returns up to min(cap, max_records) records. Their keys, values and headers are valid until the next call on the
+ * cursor. out->records is the number of records, and out->next_offset the cursor's new position.
+ *
+ * At the end of the readable data, returns KLOG_ERR_END if timeout_ms is 0, or KLOG_ERR_WOULD_BLOCK if an open
+ * transaction stops the default isolation there. Otherwise it waits for opts->min_bytes; when the timeout expires it
+ * returns the available records, or KLOG_ERR_TIMED_OUT if there are none. out is written in all these cases. A wait
+ * can also end with KLOG_ERR_CANCELLED or KLOG_ERR_CLOSED. The cursor keeps its position.
+ *
+ * Checksums are verified. Corruption is reported once, after the records that precede it, and the next call resumes
+ * after it.
+ *
+ * A truncation drops the records that the cursor has read ahead. If it removed records below the cursor's position,
+ * one call returns KLOG_ERR_OFFSET_OUT_OF_RANGE with KLOG_ERRF_LOG_TRUNCATED, even if cap is 0. err->offset is then the
+ * first offset that was removed, and the next call resumes at out->next_offset.
+ *
+ * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). records
+ * is required unless cap is 0; out is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_cursor_next(klog_cursor cursor,
+                             klog_record *records,
+                             size_t cap,
+                             klog_read_result *out,
+                             klog_error *err);
+
+/**
+ * Closes the cursor and invalidates its records. A call waiting on it returns KLOG_ERR_CLOSED.
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
+ */
+klog_status klog_cursor_close(klog_cursor cursor);
 
 /**
  * Reads complete batches from one segment, as a broker's fetch does, starting with the batch that contains
@@ -1600,6 +1214,233 @@ klog_status klog_read(klog_log log,
  * Isolation: read up to the last stable offset (read_committed).
  */
 #define KLOG_ISOLATION_TXN_COMMITTED 2
+
+/**
+ * Returns the log end offset: the next offset to be assigned.
+ *
+ * Thread class T0 (thread-safe), cost class C0 (lock-free). out is required.
+ */
+KLOG_NODISCARD
+klog_status klog_log_end_offset(klog_log log,
+                                int64_t *out);
+
+/**
+ * A consistent snapshot of a log's offsets and sizes.
+ */
+typedef struct {
+    /**
+     * In: sizeof(klog_log_info).
+     */
+    uint32_t struct_size;
+    /**
+     * KLOG_LOG_HAS_TOPIC_ID if topic_id is valid.
+     */
+    uint32_t flags;
+    /**
+     * The partition.
+     */
+    int32_t partition;
+    /**
+     * The latest leader epoch, -1 for none.
+     */
+    int32_t latest_epoch;
+    /**
+     * The topic's id.
+     */
+    uint8_t topic_id[16];
+    /**
+     * The first offset that can be read.
+     */
+    int64_t log_start_offset;
+    /**
+     * The high watermark. It equals the log end offset unless the caller manages it.
+     */
+    int64_t high_watermark;
+    /**
+     * Readers of committed transactions stop here.
+     */
+    int64_t last_stable_offset;
+    /**
+     * The next offset to be assigned.
+     */
+    int64_t log_end_offset;
+    /**
+     * All records below this offset have been flushed.
+     */
+    int64_t recovery_point;
+    /**
+     * The first offset not yet compacted; -1 if the log was never compacted or is read-only.
+     */
+    int64_t first_dirty_offset;
+    /**
+     * Number of segments.
+     */
+    uint64_t segments;
+    /**
+     * Bytes of all .log files.
+     */
+    uint64_t bytes;
+    /**
+     * Number of known producers.
+     */
+    uint64_t producers;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved[8];
+} klog_log_info;
+
+/**
+ * Returns a consistent snapshot of a log's offsets, epoch and sizes. The first call for a directory reads its cleaner
+ * checkpoint. Waits while another thread holds the log's append lock; klog_log_end_offset never does.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). out is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_log_get_info(klog_log log,
+                              klog_log_info *out,
+                              klog_error *err);
+
+/* ==============================================================================================================
+ * 4. Retention
+ * ============================================================================================================== */
+
+/**
+ * Creates an empty configuration: KLOG_CONFIG_BROKER for klog_manager_open, KLOG_CONFIG_TOPIC for klog_log_open.
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). out is required, null on failure; err is
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_config_create(uint32_t kind,
+                               klog_config *out,
+                               klog_error *err);
+
+/**
+ * A config of broker keys and topic overrides, for klog_manager_open.
+ */
+#define KLOG_CONFIG_BROKER 0
+
+/**
+ * A config of topic keys, for klog_log_open.
+ */
+#define KLOG_CONFIG_TOPIC 1
+
+/**
+ * Parses text in the server.properties format (ISO-8859-1 with \uXXXX escapes). topic.NAME.KEY lines set topic
+ * overrides. An invalid value changes nothing and returns an error with the line in err->record_index.
+ *
+ * So does an unknown key, with KLOG_ERR_UNKNOWN_CONFIG. In a broker config that applies to topic keys, and to keys that
+ * start with log., klog. or topic. Any other may be a plug-in's, and is only a warning when the config is used.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). properties is required unless len is 0; err is
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_config_load(klog_config config,
+                             const char *properties,
+                             size_t len,
+                             klog_error *err);
+
+/**
+ * Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,
+ * which becomes managed, and are durable on KLOG_OK. If they omit cleanup.policy=compact or a longer retention, the
+ * topic gets limits of -1, so that no inherited limit starts deleting (docs/reference/topic-configuration.md). A limit of
+ * -1 stays if they omit it. klog_log_alter_config changes single keys.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if
+ * they contradict each other.
+ */
+KLOG_NODISCARD
+klog_status klog_log_set_config(klog_log log,
+                                klog_config overrides,
+                                klog_error *err);
+
+/**
+ * Closes a configuration. Managers and logs opened with it keep their own copy.
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
+ */
+klog_status klog_config_close(klog_config config);
+
+/**
+ * The result of a retention pass.
+ */
+typedef struct {
+    /**
+     * In: sizeof(klog_retain_result).
+     */
+    uint32_t struct_size;
+    /**
+     * Reserved; must be 0.
+     */
+    uint32_t flags;
+    /**
+     * Segments deleted (in a dry run: that would be deleted).
+     */
+    uint64_t segments_deleted;
+    /**
+     * Their size in bytes.
+     */
+    uint64_t bytes_deleted;
+    /**
+     * The resulting log start offset; -1 for a pass over all logs.
+     */
+    int64_t log_start_offset;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved[4];
+} klog_retain_result;
+
+/**
+ * Applies retention to one log or, with a null log (id 0), to all managed logs that are not compacted. Deletes the
+ * oldest segments that are below the log start offset or exceed retention.bytes or retention.ms. Files are renamed
+ * immediately and removed after file.delete.delay.ms; reads in progress continue. KLOG_DRY_RUN deletes nothing.
+ *
+ * docs/reference/topic-configuration.md defines which logs are managed. Retention applies to a named log even if it is
+ * unmanaged. Only stated limits apply.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_retain(klog_manager manager,
+                        klog_log only,
+                        uint32_t flags,
+                        klog_retain_result *out,
+                        klog_error *err);
+
+/**
+ * klog_retain, klog_clean: report what would be removed, and change nothing.
+ */
+#define KLOG_DRY_RUN 1
+
+/**
+ * Starts a new segment at the log end and writes its base offset to *new_base_offset.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). new_base_offset and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_roll(klog_log log,
+                      int64_t *new_base_offset,
+                      klog_error *err);
+
+/**
+ * Durably advances the log start offset to before_offset, like DeleteRecords, and writes the result to
+ * *log_start_offset. Retention frees the space later. To delete all records, pass the result of klog_log_end_offset.
+ * Returns KLOG_ERR_OFFSET_OUT_OF_RANGE if before_offset is negative or above the high watermark.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). log_start_offset and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_delete_records(klog_log log,
+                                int64_t before_offset,
+                                int64_t *log_start_offset,
+                                klog_error *err);
+
+/* ==============================================================================================================
+ * 5. Compaction
+ * ============================================================================================================== */
 
 /**
  * Compaction options. Fields left at zero use the configuration.
@@ -1753,11 +1594,6 @@ klog_status klog_clean(klog_manager manager,
                        klog_error *err);
 
 /**
- * klog_retain, klog_clean: report what would be removed, and change nothing.
- */
-#define KLOG_DRY_RUN 1
-
-/**
  * klog_clean: roll first, so that the records of the active segment are compacted too. Requires a log.
  */
 #define KLOG_CLEAN_ROLL 2
@@ -1767,1345 +1603,8 @@ klog_status klog_clean(klog_manager manager,
  */
 #define KLOG_CLEAN_HAS_FIRST_DIRTY 4
 
-/**
- * Closes the handle; the log stays open in its manager. Waits and waiter entries that use this handle end with
- * KLOG_ERR_CLOSED.
- *
- * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
- */
-klog_status klog_log_close(klog_log log);
-
-/**
- * Shuts down cleanly: appends the records queued in appenders, flushes all logs, writes checkpoints and clean-shutdown
- * files, and unlocks the directories. With KLOG_CLOSE_ABANDON nothing is written and queued records are dropped.
- * Running calls finish first. Waiting calls, and later calls on the manager's logs, cursors, appenders and waiters,
- * return KLOG_ERR_CLOSED; an event stream first returns its unread warnings. The handle is closed even if an append or
- * a write fails, and the first error is returned. After a failed write the next open runs recovery. A directory that
- * went offline after the open returns its error again; one that was offline from the start does not.
- *
- * Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: only start the shutdown, -1: no limit). The shutdown then continues
- * in a library thread, and other calls return KLOG_ERR_CLOSED. Call this function again to wait for the result; flags
- * are then ignored.
- *
- * Thread class T2 (thread-safe, serialized), cost class C4 (may wait). err is nullable.
- */
-klog_status klog_manager_close(klog_manager manager,
-                               uint32_t flags,
-                               int64_t timeout_ms,
-                               klog_error *err);
-
-/**
- * klog_manager_close: write nothing and drop the records queued in appenders, as a crash would; the next open
- * recovers.
- */
-#define KLOG_CLOSE_ABANDON 1
-
 /* ==============================================================================================================
- * 3. Cancellation
- * ============================================================================================================== */
-
-/**
- * Creates a cancellation token. Once it is fired, calls that were given the token return KLOG_ERR_CANCELLED: blocked
- * calls wake up, running calls stop soon, and later calls return immediately. Completed work is kept. A token cannot
- * be reset.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_cancel_create(klog_cancel *out,
-                               klog_error *err);
-
-/**
- * Cancels current and future calls that use the token. It takes no lock, allocates nothing and preserves errno, so a
- * signal handler may call it.
- *
- * Thread class T3 (async-signal-safe); cost class C0 (lock-free), with a system call if a call sleeps.
- */
-klog_status klog_cancel_fire(klog_cancel cancel);
-
-/**
- * Closes a token. Calls that use it continue and can no longer be cancelled.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O).
- */
-klog_status klog_cancel_close(klog_cancel cancel);
-
-/* ==============================================================================================================
- * 4. Store: keys and tables
- * ============================================================================================================== */
-
-/**
- * Selects the keys that match every key here that is not null. Keys compare as unsigned bytes.
- */
-typedef struct {
-    /**
-     * sizeof(klog_key_range).
-     */
-    uint32_t struct_size;
-    /**
-     * Reserved; must be 0.
-     */
-    uint32_t flags;
-    /**
-     * What the keys start with.
-     */
-    const void *prefix;
-    /**
-     * Its length.
-     */
-    uint64_t prefix_len;
-    /**
-     * The lowest key.
-     */
-    const void *start;
-    /**
-     * Its length.
-     */
-    uint64_t start_len;
-    /**
-     * The key before which the range ends.
-     */
-    const void *end;
-    /**
-     * Its length.
-     */
-    uint64_t end_len;
-    /**
-     * The key after which the range starts. It may point into the records of the previous scan.
-     */
-    const void *after;
-    /**
-     * Its length.
-     */
-    uint64_t after_len;
-    /**
-     * Reserved; must be 0.
-     */
-    uint64_t reserved[4];
-} klog_key_range;
-
-/**
- * Returns what klog_store_get would for the first max keys in a range, in the order of their bytes. count receives their
- * number, which is below max only at the end. To continue, set range->after to the last key. The pointers are valid until
- * this thread's next klog_store_scan, klog_store_read_key or klog_txn_read_key returns.
- *
- * With KLOG_CALL_REVERSE in call->flags, it starts at the highest key of the range, and continues below range->after.
- *
- * A scan holds up no writer. It returns once each key that exists throughout it, with a record that was its latest
- * meanwhile.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic, out and count are required; range, call and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_scan(klog_store store,
-                            const char *topic,
-                            size_t topic_len,
-                            const klog_key_range *range,
-                            const klog_call *call,
-                            klog_message *out,
-                            size_t max,
-                            size_t *count,
-                            klog_error *err);
-
-/**
- * Counts the keys that klog_store_scan would return, without reading their records.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic and count are required; range, call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_count_keys(klog_store store,
-                                  const char *topic,
-                                  size_t topic_len,
-                                  const klog_key_range *range,
-                                  const klog_call *call,
-                                  uint64_t *count,
-                                  klog_error *err);
-
-/**
- * Returns the first max records of a key in a history, in order, from the offset start on. Records with a null value are
- * included. count and the pointers are as for klog_store_scan.
- *
- * With KLOG_CALL_REVERSE in call->flags, it returns the last max records below the offset start, the latest first. Pass
- * INT64_MAX to start at the latest record, and the offset of the last record returned to continue.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic, key, out and count are required; call and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_read_key(klog_store store,
-                                const char *topic,
-                                size_t topic_len,
-                                const void *key,
-                                size_t key_len,
-                                int64_t start,
-                                const klog_call *call,
-                                klog_message *out,
-                                size_t max,
-                                size_t *count,
-                                klog_error *err);
-
-/**
- * Returns what klog_store_get would, as soon as the key has a record beyond the offset after. Pass -1 for any record.
- * A deletion does not end the wait, and neither does a takeover. Records of other keys do not wake it. The pointers are as
- * for klog_store_get, and both calls end the validity of earlier ones.
- *
- * Returns KLOG_ERR_TIMED_OUT at the timeout, KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the topic is deleted, and
- * KLOG_ERR_READ_ONLY in a read-only store. A restore can change offsets, so do not store after.
- *
- * wait_id is 0, unless an event loop uses KLOG_CALL_NOTIFY. It is then a number that no other open wait of this store
- * has. After KLOG_ERR_WOULD_BLOCK the wait stays open: repeat the call with the same wait_id after its "key" event. Finish
- * each such wait with klog_store_end_wait, which is optional after a record or a timeout.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic, key and out are required; call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_wait_for_key(klog_store store,
-                                    const char *topic,
-                                    size_t topic_len,
-                                    const void *key,
-                                    size_t key_len,
-                                    int64_t after,
-                                    uint64_t wait_id,
-                                    const klog_call *call,
-                                    klog_message *out,
-                                    klog_error *err);
-
-/* ==============================================================================================================
- * 5. Store: transactions
- * ============================================================================================================== */
-
-/**
- * Handle of a transaction of a store.
- */
-typedef struct {
-    /**
-     * Opaque.
-     */
-    uint64_t id;
-} klog_txn;
-
-/**
- * Begins a transaction: gets, sends and acknowledgements that klog_txn_commit stores as one atomic write. It holds no
- * lock.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_begin(klog_store store,
-                           klog_txn *out,
-                           klog_error *err);
-
-/**
- * As klog_store_get. It sees the transaction's own sends, with the offset -1. The commit fails if the key has changed by
- * then. After such conflicts, transactions take turns with the key: without KLOG_CALL_NOTIFY, the call waits up to 50 ms
- * for each earlier one.
- *
- * Thread class T1 (one thread at a time), cost class C4 (may wait). topic, key and out are required; call and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_get(klog_txn txn,
-                         const char *topic,
-                         size_t topic_len,
-                         const void *key,
-                         size_t key_len,
-                         const klog_call *call,
-                         klog_message *out,
-                         klog_error *err);
-
-/**
- * As klog_store_read_key. The commit fails if the key has got another record by then, and the call takes turns as
- * klog_txn_get does. It returns only stored records, and not the transaction's own sends.
- *
- * Thread class T1 (one thread at a time), cost class C4 (may wait). topic, key, out and count are required; call and err
- * are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_read_key(klog_txn txn,
-                              const char *topic,
-                              size_t topic_len,
-                              const void *key,
-                              size_t key_len,
-                              int64_t start,
-                              const klog_call *call,
-                              klog_message *out,
-                              size_t max,
-                              size_t *count,
-                              klog_error *err);
-
-/**
- * Copies records into the transaction. The commit checks them.
- *
- * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and records are required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_send(klog_txn txn,
-                          const char *topic,
-                          size_t topic_len,
-                          const klog_record *records,
-                          size_t count,
-                          klog_error *err);
-
-/**
- * Adds an acknowledgement. The commit fails with KLOG_ERR_NOT_HELD if the record is finished or no longer held by then.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). delivery is required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_ack(klog_txn txn,
-                         const klog_delivery *delivery,
-                         klog_error *err);
-
-/**
- * Stores the transaction, and waits and fails as klog_store_send does. Returns KLOG_ERR_KEY_MISMATCH if a key that it
- * got has changed: run the transaction again. The transaction is empty afterwards and can be reused, except after
- * KLOG_ERR_WOULD_BLOCK, which keeps it for another commit. flags are KLOG_TXN_ bits.
- *
- * Thread class T1 (one thread at a time), cost class C4 (may wait). call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_commit(klog_txn txn,
-                            uint32_t flags,
-                            const klog_call *call,
-                            klog_error *err);
-
-/**
- * Commit: store nothing, and only check the gets. Use it before reporting a failure that may rest on outdated values.
- */
-#define KLOG_TXN_DISCARD 1
-
-/**
- * Writes where the last commit has stored its records, in the order in which they were added. There are none if it has
- * failed, and none for sends for later. count receives their number, also with KLOG_ERR_BUFFER_TOO_SMALL.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). buf is required; count and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_positions(klog_txn txn,
-                               klog_position *buf,
-                               size_t cap,
-                               size_t *count,
-                               klog_error *err);
-
-/**
- * Closes a transaction, and drops what it has not committed.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O).
- */
-klog_status klog_txn_close(klog_txn txn);
-
-/* ==============================================================================================================
- * 6. Store: unique jobs
- * ============================================================================================================== */
-
-/**
- * Stores a job in a queue, unless one of its key is still to start: waiting or delayed in every group. Either way, a job
- * of that key will start after the call. stored receives 1, or 0 if the record was dropped. A running or dead job does
- * not count, and in doubt the record is stored.
- *
- * The record needs a key. The call waits and fails as klog_store_send does.
- *
- * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic and record are required; call, stored and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_send_unique(klog_store store,
-                                   const char *topic,
-                                   size_t topic_len,
-                                   const klog_record *record,
-                                   const klog_call *call,
-                                   uint32_t *stored,
-                                   klog_error *err);
-
-/**
- * Copies a record into the transaction, as for klog_store_send_unique. The commit decides whether it is stored, and
- * klog_txn_positions then gives a dropped record the offset -1. The job that starts sees all that the transaction stores.
- *
- * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and record are required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_send_unique(klog_txn txn,
-                                 const char *topic,
-                                 size_t topic_len,
-                                 const klog_record *record,
-                                 klog_error *err);
-
-/* ==============================================================================================================
- * 7. Store: scheduled sends
- * ============================================================================================================== */
-
-/**
- * When the store makes a send. Times follow the wall clock.
- */
-typedef struct {
-    /**
-     * sizeof(klog_when).
-     */
-    uint32_t struct_size;
-    /**
-     * A KLOG_WHEN_ constant, optionally with `| KLOG_WHEN_UNIQUE`.
-     */
-    uint32_t kind;
-    /**
-     * The delay, the time since 1970 or the interval, in milliseconds. 0 with KLOG_WHEN_CRON.
-     */
-    int64_t ms;
-    /**
-     * Names the send within its topic, with 1 to 512 bytes. A schedule needs one. NUL-terminated; may be null.
-     */
-    const char *id;
-    /**
-     * With KLOG_WHEN_CRON, an expression such as "30 7 * * MON-FRI", NUL-terminated. Otherwise null.
-     */
-    const char *expression;
-    /**
-     * With KLOG_WHEN_CRON, an IANA time zone such as "Europe/Berlin". NUL-terminated; null is UTC.
-     */
-    const char *zone;
-    /**
-     * Reserved; must be 0.
-     */
-    uint64_t reserved[4];
-} klog_when;
-
-/**
- * Durably stores a send that the store makes later, exactly once and never early, or a schedule that repeats it. With
- * when->id it replaces the pending send of that id in this topic; replaced receives 1 if there was one, and otherwise 0.
- * Declare a schedule at each start: it keeps its next time unless its rule has changed.
- *
- * The record must have no timestamp. The call waits and fails as klog_store_send does, and waits for its
- * sync even with KLOG_STORE_DEFER_SYNC.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic, record and when are required; call, replaced and err
- * are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_send_later(klog_store store,
-                                  const char *topic,
-                                  size_t topic_len,
-                                  const klog_record *record,
-                                  const klog_when *when,
-                                  const klog_call *call,
-                                  uint32_t *replaced,
-                                  klog_error *err);
-
-/**
- * klog_when: once, after a delay.
- */
-#define KLOG_WHEN_AFTER 0
-
-/**
- * klog_when: once, at a time.
- */
-#define KLOG_WHEN_AT 1
-
-/**
- * klog_when: a schedule with an interval. Its first send follows after one interval.
- */
-#define KLOG_WHEN_EVERY 2
-
-/**
- * klog_when: a schedule with a cron expression, in which Sunday is 0 or 7.
- */
-#define KLOG_WHEN_CRON 3
-
-/**
- * klog_when: added to one of the other kinds, it makes each firing a unique send, as by klog_store_send_unique.
- */
-#define KLOG_WHEN_UNIQUE 256
-
-/**
- * Durably cancels a send for later, or a schedule. cancelled receives 1, or 0 if none of this id is pending: it is too
- * late.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic and id are required; call, cancelled and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_cancel_send(klog_store store,
-                                   const char *topic,
-                                   size_t topic_len,
-                                   const char *id,
-                                   size_t id_len,
-                                   const klog_call *call,
-                                   uint32_t *cancelled,
-                                   klog_error *err);
-
-/**
- * Adds a send for later, as for klog_store_send_later. The commit checks it. With an id, the commit returns
- * KLOG_ERR_KEY_MISMATCH if replaced no longer holds by then.
- *
- * Thread class T1 (one thread at a time), cost class C4 (may wait). topic, record and when are required; call, replaced
- * and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_send_later(klog_txn txn,
-                                const char *topic,
-                                size_t topic_len,
-                                const klog_record *record,
-                                const klog_when *when,
-                                const klog_call *call,
-                                uint32_t *replaced,
-                                klog_error *err);
-
-/**
- * Adds a cancellation, as for klog_store_cancel_send. The commit returns KLOG_ERR_KEY_MISMATCH if cancelled no longer
- * holds by then, for example because the send was made.
- *
- * Thread class T1 (one thread at a time), cost class C4 (may wait). topic and id are required; call, cancelled and err
- * are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_cancel_send(klog_txn txn,
-                                 const char *topic,
-                                 size_t topic_len,
-                                 const char *id,
-                                 size_t id_len,
-                                 const klog_call *call,
-                                 uint32_t *cancelled,
-                                 klog_error *err);
-
-/* ==============================================================================================================
- * 8. Store: jobs and groups
- * ============================================================================================================== */
-
-/**
- * Acknowledges count records, on all their partitions. For a subscription in order that takes one step for each partition.
- * It is not atomic: after KLOG_ERR_NOT_HELD the other records are acknowledged, and after another error only some may be.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). deliveries is required; call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_ack_many(klog_store store,
-                                const klog_delivery *deliveries,
-                                size_t count,
-                                const klog_call *call,
-                                klog_error *err);
-
-/**
- * A call that stores the output of a received record. Pass the address of its first member.
- */
-typedef struct {
-    /**
-     * Its flags must have KLOG_CALL_FOR_JOB.
-     */
-    klog_call call;
-    /**
-     * The delivery of that record.
-     */
-    klog_delivery job;
-} klog_job_call;
-
-/**
- * Asks whether a job was taken from its worker, as by klog_store_retry_jobs or klog_store_discard_jobs, so that a long
- * handler can stop. revoked receives 1 or 0. It is 0 once the worker has answered the job, and from a second before its time
- * limit on.
- *
- * From the time limit on, pass KLOG_CALL_IN_HANDLER. revoked is then 1 once the attempt is over for any reason. That may be
- * later than by the caller's clock, because the time in which the owner could not answer does not count.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). delivery is required; call, revoked and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_is_revoked(klog_store store,
-                                  const klog_delivery *delivery,
-                                  const klog_call *call,
-                                  uint32_t *revoked,
-                                  klog_error *err);
-
-/**
- * Selects the jobs of a topic that match every field that is not zero.
- */
-typedef struct {
-    /**
-     * sizeof(klog_job_filter).
-     */
-    uint32_t struct_size;
-    /**
-     * A KLOG_JOBS_ constant.
-     */
-    uint32_t state;
-    /**
-     * The group whose unfinished and dead jobs are selected. NUL-terminated; null selects the scheduled sends.
-     */
-    const char *group;
-    /**
-     * "PARTITION:OFFSET" of one job, or the id of a scheduled send. NUL-terminated; may be null.
-     */
-    const char *id;
-    /**
-     * The key of their records; may be null.
-     */
-    const void *key;
-    /**
-     * Its length.
-     */
-    uint64_t key_len;
-    /**
-     * Reserved; must be 0.
-     */
-    uint64_t reserved[4];
-} klog_job_filter;
-
-/**
- * Lists up to limit jobs, as lines in the form of klog_store_events. A group's jobs come by partition and offset, and
- * then its dead letters. Scheduled sends come by due time. -1 means none. Later releases may add lines and trailing
- * fields. The text can grow between two calls.
- *
- * - "job", id, state ("scheduled", "waiting", "running", "delayed" or "dead"), key, the first 1,024 bytes of the value,
- *   attempts, due time in ms since 1970, the process id of the holder, last error (or empty), the rule of a schedule (or
- *   empty). Key and value are hexadecimal, or "-" for null.
- * - "next", what to pass as after to get the following page. The last page lacks this line.
- *
- * after is NUL-terminated. Thread class T0 (thread-safe), cost class C4 (may wait). topic is required; buf may be null
- * with cap 0; filter, after, call, needed and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_list_jobs(klog_store store,
-                                 const char *topic,
-                                 size_t topic_len,
-                                 const klog_job_filter *filter,
-                                 const char *after,
-                                 uint32_t limit,
-                                 const klog_call *call,
-                                 char *buf,
-                                 size_t cap,
-                                 size_t *needed,
-                                 klog_error *err);
-
-/**
- * Job state: any.
- */
-#define KLOG_JOBS_ANY 0
-
-/**
- * Job state: a send for later, or a schedule. It belongs to no group.
- */
-#define KLOG_JOBS_SCHEDULED 1
-
-/**
- * Job state: due, and waiting for a member or for an earlier job of its key.
- */
-#define KLOG_JOBS_WAITING 2
-
-/**
- * Job state: held by a worker.
- */
-#define KLOG_JOBS_RUNNING 3
-
-/**
- * Job state: waiting for its next attempt.
- */
-#define KLOG_JOBS_DELAYED 4
-
-/**
- * Job state: a dead letter.
- */
-#define KLOG_JOBS_DEAD 5
-
-/**
- * Durably makes the selected jobs due now. A scheduled send is made, a delayed job stops waiting, and a dead one gets new
- * attempts. The filter needs a state, a key or an id. A schedule is affected only by its id, and a running job by its id
- * or state. count receives their number.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic and filter are required; call, count and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_retry_jobs(klog_store store,
-                                  const char *topic,
-                                  size_t topic_len,
-                                  const klog_job_filter *filter,
-                                  const klog_call *call,
-                                  uint64_t *count,
-                                  klog_error *err);
-
-/**
- * Durably finishes jobs without running them. It selects them as klog_store_retry_jobs does, and also waiting ones. It
- * does not stop a running handler. count receives their number.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic and filter are required; call, count and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_discard_jobs(klog_store store,
-                                    const char *topic,
-                                    size_t topic_len,
-                                    const klog_job_filter *filter,
-                                    const klog_call *call,
-                                    uint64_t *count,
-                                    klog_error *err);
-
-/**
- * Puts the dead letters of a group back for its workers, with new attempts. count receives their number.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic and group are required; call, count and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_requeue(klog_store store,
-                               const char *topic,
-                               size_t topic_len,
-                               const char *group,
-                               size_t group_len,
-                               const klog_call *call,
-                               uint64_t *count,
-                               klog_error *err);
-
-/**
- * Durably stops the deliveries to a group, or resumes them if paused is 0. Its members can still answer the records that
- * they have.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic and group are required; call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_pause_group(klog_store store,
-                                   const char *topic,
-                                   size_t topic_len,
-                                   const char *group,
-                                   size_t group_len,
-                                   uint32_t paused,
-                                   const klog_call *call,
-                                   klog_error *err);
-
-/**
- * Gives a group another name, with its offsets, jobs and dead letters. Returns KLOG_ERR_BUSY while it has members. After
- * a crash, repeat the call.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic, group and name are required; call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_rename_group(klog_store store,
-                                    const char *topic,
-                                    size_t topic_len,
-                                    const char *group,
-                                    size_t group_len,
-                                    const char *name,
-                                    size_t name_len,
-                                    const klog_call *call,
-                                    klog_error *err);
-
-/**
- * Deletes a group of a topic, so that a queue no longer keeps records for it. Its dead letters stay. Its subscriptions
- * fail with KLOG_ERR_CLOSED.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic and group are required; call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_delete_group(klog_store store,
-                                    const char *topic,
-                                    size_t topic_len,
-                                    const char *group,
-                                    size_t group_len,
-                                    const klog_call *call,
-                                    klog_error *err);
-
-/* ==============================================================================================================
- * 9. Store: event loops and warnings
- * ============================================================================================================== */
-
-/**
- * Call: instead of waiting for records or space, return KLOG_ERR_WOULD_BLOCK, and emit an event when the call should be repeated.
- * It needs KLOG_STORE_EVENTS, and has no effect with a timeout of 0.
- */
-#define KLOG_CALL_NOTIFY 1
-
-/**
- * Call: the caller is running a job, so its write may use the handlers' share of a full store. If only the waiting jobs could free
- * space, it fails with KLOG_ERR_LOG_FULL after 5 seconds; postpone the job then. Prefer KLOG_CALL_FOR_JOB. Other calls
- * ignore it, except klog_store_is_revoked.
- */
-#define KLOG_CALL_IN_HANDLER 2
-
-/**
- * Call: the caller keeps the records of klog_subscription_receive for later. It gets one at a time from a topic with a maximum
- * age, so that none expires in its buffer. Other calls ignore it.
- */
-#define KLOG_CALL_READ_AHEAD 4
-
-/**
- * Call: a scan starts at the highest key, and a read of one key at its latest record. See klog_store_scan and
- * klog_store_read_key. Other calls ignore it.
- */
-#define KLOG_CALL_REVERSE 8
-
-/**
- * Call: as KLOG_CALL_IN_HANDLER, and the klog_call is the first member of a klog_job_call, which names the job. If the job's time
- * limit passes while a write waits for space, that costs no attempt, and the write fails with KLOG_ERR_NOT_HELD.
- */
-#define KLOG_CALL_FOR_JOB 16
-
-/**
- * Returns a descriptor that is readable while klog_store_events has an event. Only poll it; the store closes it.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_fd(klog_store store,
-                          int32_t *out,
-                          klog_error *err);
-
-/**
- * Takes the events of a store that was opened with KLOG_STORE_EVENTS, and waits for the first one. Returns as many lines
- * as fit, or KLOG_ERR_BUFFER_TOO_SMALL if none does. A tab separates the fields, in which a backslash, tab or newline is
- * escaped. Ignore unknown lines.
- *
- * - "warning", text: something to log.
- * - "records", topic: repeat the receives from that topic that returned KLOG_ERR_WOULD_BLOCK.
- * - "key", wait_id: repeat that call of klog_store_wait_for_key. The wait may have ended meanwhile.
- * - "space": repeat the sends and commits that returned KLOG_ERR_WOULD_BLOCK.
- *
- * The event may come before such a call has returned. Returns KLOG_ERR_TIMED_OUT without events, and KLOG_ERR_CLOSED
- * after a close.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). buf may be null with cap 0; call, needed and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_events(klog_store store,
-                              const klog_call *call,
-                              char *buf,
-                              size_t cap,
-                              size_t *needed,
-                              klog_error *err);
-
-/**
- * Ends a wait for which klog_store_wait_for_key has returned KLOG_ERR_WOULD_BLOCK, and frees it in the store's owner. It
- * does nothing if no such wait is open, and does not wait for the owner. No call with this wait_id may be running.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_end_wait(klog_store store,
-                                uint64_t wait_id,
-                                klog_error *err);
-
-/* ==============================================================================================================
- * 10. Store: status, backup and topics
- * ============================================================================================================== */
-
-/**
- * Describes the store, its topics and their groups, as lines in the form of klog_store_events. -1 means none. Later
- * releases may add lines and trailing fields. The text can grow between two calls.
- *
- * - "store", bytes, max bytes, the owner's process id, how full it is in thousandths.
- * - "topic", name, kind (empty if undeclared), partitions, bytes, records, max bytes, max age in ms, error (or empty).
- * - "group", topic, name, members, lag, waiting, running, delayed, dead, age of the oldest unfinished record in ms,
- *   what blocks it (or empty), how long its oldest waiting record has been due in ms, and its finished jobs, failed
- *   attempts and dead letters since the owner started.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). buf may be null with cap 0; call, needed and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_status(klog_store store,
-                              const klog_call *call,
-                              char *buf,
-                              size_t cap,
-                              size_t *needed,
-                              klog_error *err);
-
-/**
- * Returns the metrics of the store and its logs as OpenMetrics text. The text can grow between two calls.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). buf may be null with cap 0; call, needed and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_metrics(klog_store store,
-                               const klog_call *call,
-                               char *buf,
-                               size_t cap,
-                               size_t *needed,
-                               klog_error *err);
-
-/**
- * Copies the store to the directory target while it is in use, or brings an earlier backup up to date. The backup is a
- * store that can be opened. flags are KLOG_BACKUP_ bits. The next backup completes one that timed out or was cancelled.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). target is required; call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_backup(klog_store store,
-                              const char *target,
-                              size_t target_len,
-                              uint32_t flags,
-                              const klog_call *call,
-                              klog_error *err);
-
-/**
- * klog_backup_start_with: replace a log in the target that is another log of the same name, or that holds records
- * which the source lacks.
- */
-#define KLOG_BACKUP_OVERWRITE 1
-
-/**
- * klog_backup_start_with: remove the logs that the source does not have, if everything else succeeds.
- */
-#define KLOG_BACKUP_PRUNE 2
-
-/**
- * Checks every file of the store. Returns KLOG_ERR_CORRUPT_MESSAGE with the first corruption.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_verify(klog_store store,
-                              const klog_call *call,
-                              klog_error *err);
-
-/**
- * Writes for each partition the offset after its last record. That covers every send that has returned before the call.
- * count receives the number of partitions, also with KLOG_ERR_BUFFER_TOO_SMALL.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic and buf are required; call, count and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_end_offsets(klog_store store,
-                                   const char *topic,
-                                   size_t topic_len,
-                                   const klog_call *call,
-                                   klog_position *buf,
-                                   size_t cap,
-                                   size_t *count,
-                                   klog_error *err);
-
-/**
- * Deletes a topic with its records, groups and dead letters. For the dead-letter queue of an existing group,
- * TOPIC.dead.GROUP, it deletes only the records.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic is required; call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_delete_topic(klog_store store,
-                                    const char *topic,
-                                    size_t topic_len,
-                                    const klog_call *call,
-                                    klog_error *err);
-
-/* ==============================================================================================================
- * 11. Store: packed records, for bindings
- * ============================================================================================================== */
-
-/**
- * As klog_store_send, for a packed buffer.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic and buf are required; call, positions and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_send_packed(klog_store store,
-                                   const char *topic,
-                                   size_t topic_len,
-                                   const void *buf,
-                                   size_t len,
-                                   const klog_call *call,
-                                   klog_position *positions,
-                                   klog_error *err);
-
-/**
- * As klog_subscription_receive, but writes a packed buffer, and for each of its records an entry of out. Records that do
- * not fit stay for the next call. With KLOG_ERR_BUFFER_TOO_SMALL, err->position is the size needed.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). out and buf are required; call and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_subscription_receive_packed(klog_subscription subscription,
-                                             const klog_call *call,
-                                             klog_delivery *out,
-                                             size_t max,
-                                             void *buf,
-                                             size_t cap,
-                                             klog_error *err);
-
-/**
- * As klog_store_get, but writes a packed buffer with one record, whose value is null if the key is absent. With
- * KLOG_ERR_BUFFER_TOO_SMALL, err->position is the size needed.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic, key, out and buf are required; call and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_get_packed(klog_store store,
-                                  const char *topic,
-                                  size_t topic_len,
-                                  const void *key,
-                                  size_t key_len,
-                                  const klog_call *call,
-                                  klog_delivery *out,
-                                  void *buf,
-                                  size_t cap,
-                                  klog_error *err);
-
-/**
- * As klog_store_scan, but writes a packed buffer, and for each of its records an entry of out. It may return fewer than
- * max records before the end, but at least one. more receives 1 if further records follow, and otherwise 0. With
- * KLOG_ERR_BUFFER_TOO_SMALL, err->position is the size needed.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic, out, buf and more are required; range, call and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_scan_packed(klog_store store,
-                                   const char *topic,
-                                   size_t topic_len,
-                                   const klog_key_range *range,
-                                   const klog_call *call,
-                                   klog_delivery *out,
-                                   size_t max,
-                                   void *buf,
-                                   size_t cap,
-                                   uint32_t *more,
-                                   klog_error *err);
-
-/**
- * As klog_store_read_key, with the result of klog_store_scan_packed.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic, key, out, buf and more are required; call and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_read_key_packed(klog_store store,
-                                       const char *topic,
-                                       size_t topic_len,
-                                       const void *key,
-                                       size_t key_len,
-                                       int64_t start,
-                                       const klog_call *call,
-                                       klog_delivery *out,
-                                       size_t max,
-                                       void *buf,
-                                       size_t cap,
-                                       uint32_t *more,
-                                       klog_error *err);
-
-/**
- * As klog_store_wait_for_key, with the result of klog_store_get_packed.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic, key, out and buf are required; call and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_wait_for_key_packed(klog_store store,
-                                           const char *topic,
-                                           size_t topic_len,
-                                           const void *key,
-                                           size_t key_len,
-                                           int64_t after,
-                                           uint64_t wait_id,
-                                           const klog_call *call,
-                                           klog_delivery *out,
-                                           void *buf,
-                                           size_t cap,
-                                           klog_error *err);
-
-/**
- * As klog_subscription_ack_and_receive, but writes a packed buffer unless received is 0. Jobs that do not fit stay for the next
- * receives.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). deliveries, out, buf and received are required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_subscription_ack_and_receive_packed(klog_subscription subscription,
-                                                     const klog_delivery *deliveries,
-                                                     size_t count,
-                                                     klog_delivery *out,
-                                                     void *buf,
-                                                     size_t cap,
-                                                     size_t *received,
-                                                     klog_error *err);
-
-/**
- * As klog_store_send_later, for a packed buffer with one record.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic, buf and when are required; call, replaced and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_send_later_packed(klog_store store,
-                                         const char *topic,
-                                         size_t topic_len,
-                                         const void *buf,
-                                         size_t len,
-                                         const klog_when *when,
-                                         const klog_call *call,
-                                         uint32_t *replaced,
-                                         klog_error *err);
-
-/**
- * As klog_txn_get, with the result of klog_store_get_packed.
- *
- * Thread class T1 (one thread at a time), cost class C4 (may wait). topic, key, out and buf are required; call and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_get_packed(klog_txn txn,
-                                const char *topic,
-                                size_t topic_len,
-                                const void *key,
-                                size_t key_len,
-                                const klog_call *call,
-                                klog_delivery *out,
-                                void *buf,
-                                size_t cap,
-                                klog_error *err);
-
-/**
- * As klog_txn_read_key, with the result of klog_store_scan_packed.
- *
- * Thread class T1 (one thread at a time), cost class C4 (may wait). topic, key, out, buf and more are required; call and
- * err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_read_key_packed(klog_txn txn,
-                                     const char *topic,
-                                     size_t topic_len,
-                                     const void *key,
-                                     size_t key_len,
-                                     int64_t start,
-                                     const klog_call *call,
-                                     klog_delivery *out,
-                                     size_t max,
-                                     void *buf,
-                                     size_t cap,
-                                     uint32_t *more,
-                                     klog_error *err);
-
-/**
- * As klog_txn_send, for a packed buffer.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and buf are required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_send_packed(klog_txn txn,
-                                 const char *topic,
-                                 size_t topic_len,
-                                 const void *buf,
-                                 size_t len,
-                                 klog_error *err);
-
-/**
- * As klog_txn_send_later, for a packed buffer with one record.
- *
- * Thread class T1 (one thread at a time), cost class C4 (may wait). topic, buf and when are required; call, replaced and
- * err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_send_later_packed(klog_txn txn,
-                                       const char *topic,
-                                       size_t topic_len,
-                                       const void *buf,
-                                       size_t len,
-                                       const klog_when *when,
-                                       const klog_call *call,
-                                       uint32_t *replaced,
-                                       klog_error *err);
-
-/**
- * As klog_store_send_unique, for a packed buffer with one record.
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). topic and buf are required; call, stored and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_store_send_unique_packed(klog_store store,
-                                          const char *topic,
-                                          size_t topic_len,
-                                          const void *buf,
-                                          size_t len,
-                                          const klog_call *call,
-                                          uint32_t *stored,
-                                          klog_error *err);
-
-/**
- * As klog_txn_send_unique, for a packed buffer with one record.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and buf are required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_txn_send_unique_packed(klog_txn txn,
-                                        const char *topic,
-                                        size_t topic_len,
-                                        const void *buf,
-                                        size_t len,
-                                        klog_error *err);
-
-/* ==============================================================================================================
- * 12. Log: configuration
- * ============================================================================================================== */
-
-/**
- * A config of broker keys and topic overrides, for klog_manager_open.
- */
-#define KLOG_CONFIG_BROKER 0
-
-/**
- * A config of topic keys, for klog_log_open.
- */
-#define KLOG_CONFIG_TOPIC 1
-
-/**
- * Creates an empty configuration: KLOG_CONFIG_BROKER for klog_manager_open, KLOG_CONFIG_TOPIC for klog_log_open.
- *
- * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). out is required, null on failure; err is
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_config_create(uint32_t kind,
-                               klog_config *out,
-                               klog_error *err);
-
-/**
- * Sets a key. Returns KLOG_ERR_INVALID_CONFIG for an invalid value, or KLOG_ERR_UNKNOWN_CONFIG with the closest known
- * key; the configuration is then unchanged. Lengths may be KLOG_NTS.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). key and value are required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_config_set(klog_config config,
-                            const char *key,
-                            size_t key_len,
-                            const char *value,
-                            size_t value_len,
-                            klog_error *err);
-
-/**
- * Sets a topic override in a broker config. A null key of length 0 gives the topic an empty set of overrides, so that
- * it is managed with the defaults. Either way it is a topic config, as for klog_log_open.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic is required, key and value unless key_len is
- * 0; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_config_set_topic(klog_config config,
-                                  const char *topic_name,
-                                  size_t topic_len,
-                                  const char *key,
-                                  size_t key_len,
-                                  const char *value,
-                                  size_t value_len,
-                                  klog_error *err);
-
-/**
- * Parses text in the server.properties format (ISO-8859-1 with \uXXXX escapes). topic.NAME.KEY lines set topic
- * overrides. An invalid value changes nothing and returns an error with the line in err->record_index.
- *
- * So does an unknown key, with KLOG_ERR_UNKNOWN_CONFIG. In a broker config that applies to topic keys, and to keys that
- * start with log., klog. or topic. Any other may be a plug-in's, and is only a warning when the config is used.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). properties is required unless len is 0; err is
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_config_load(klog_config config,
-                             const char *properties,
-                             size_t len,
-                             klog_error *err);
-
-/**
- * Returns a key's value or default, or an empty string if it has neither. *needed is the size including the NUL; a
- * smaller cap returns KLOG_ERR_BUFFER_TOO_SMALL.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). key is required; buf may be null with cap 0; needed
- * and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_config_get(klog_config config,
-                            const char *key,
-                            size_t key_len,
-                            char *buf,
-                            size_t cap,
-                            size_t *needed,
-                            klog_error *err);
-
-/**
- * Describes the key at index in labelled lines: `key: `, `scope: `, `type: `, `default: `, `range: ` (if any),
- * `dynamic: `, further attributes, and `doc: `. Returns KLOG_ERR_END after the last key.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_config_describe(uint32_t index,
-                                 char *buf,
-                                 size_t cap,
-                                 size_t *needed,
-                                 klog_error *err);
-
-/**
- * Closes a configuration. Managers and logs opened with it keep their own copy.
- *
- * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
- */
-klog_status klog_config_close(klog_config config);
-
-/**
- * Atomically changes broker keys at run time. They apply to the manager, and to topics that do not override them.
- * changes is a broker config that contains only the keys to change. If a log's cleanup policy loses compact, the call
- * waits for its running compaction to stop.
- *
- * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. Returns
- * KLOG_ERR_INVALID_CONFIG for an invalid value or a key that is not dynamic.
- */
-KLOG_NODISCARD
-klog_status klog_manager_set_config(klog_manager manager,
-                                    klog_config changes,
-                                    klog_error *err);
-
-/**
- * Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,
- * which becomes managed, and are durable on KLOG_OK. If they omit cleanup.policy=compact or a longer retention, the
- * topic gets limits of -1, so that no inherited limit starts deleting (docs/reference/topic-configuration.md). A limit of
- * -1 stays if they omit it. klog_log_alter_config changes single keys.
- *
- * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if
- * they contradict each other.
- */
-KLOG_NODISCARD
-klog_status klog_log_set_config(klog_log log,
-                                klog_config overrides,
-                                klog_error *err);
-
-/**
- * Sets and deletes single overrides of the log's topic and keeps the others, like Kafka's incremental alter. set is a
- * topic config, possibly empty. delete_keys is a comma-separated list; a deleted key takes its inherited value.
- * delete_keys_len may be KLOG_NTS. On KLOG_OK the changes are durable and apply to all partitions; on failure none is
- * made. Returns KLOG_ERR_UNKNOWN_CONFIG for an unknown key, and KLOG_ERR_INVALID_CONFIG if the result is contradictory
- * or the topic is in a broker's metadata.
- *
- * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). delete_keys is required unless its length is
- * 0; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_log_alter_config(klog_log log,
-                                  klog_config set,
-                                  const char *delete_keys,
-                                  size_t delete_keys_len,
-                                  klog_error *err);
-
-/**
- * Writes the log's effective configuration, one topic key a line: key TAB value TAB source TAB suspension LF.
- * The source is DYNAMIC_TOPIC_CONFIG, INTERNAL_TOPIC_CONFIG, DYNAMIC_BROKER_CONFIG, DYNAMIC_DEFAULT_BROKER_CONFIG,
- * STATIC_BROKER_CONFIG or DEFAULT_CONFIG. The suspension is "-", or says why background work does not apply a cleanup
- * policy or a retention limit: not-stated, built-in, unmanaged, no-metadata, unreadable or tiered.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_log_describe_config(klog_log log,
-                                     char *buf,
-                                     size_t cap,
-                                     size_t *needed,
-                                     klog_error *err);
-
-/* ==============================================================================================================
- * 13. Log: more ways to append
+ * 6. More ways to append
  * ============================================================================================================== */
 
 /**
@@ -3151,130 +1650,6 @@ typedef struct {
 } klog_append_item;
 
 /**
- * Like klog_append, but takes a packed buffer of len bytes (see docs/reference/format.md). A malformed buffer returns
- * KLOG_ERR_INVALID_ARGUMENT with err->record_index and err->position, and nothing is appended.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
- * disk I/O). packed is required; opts, out and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_append_packed(klog_log log,
-                               const void *packed,
-                               size_t len,
-                               const klog_append_options *opts,
-                               klog_append_result *out,
-                               klog_error *err);
-
-/**
- * Like klog_append_packed, but takes count packed buffers that follow each other, and appends each as a batch of its own.
- * They share one write and one sync, so a binding can combine the appends of many callers. A failed call appends none.
- * results receives one result for each.
- *
- * A count of 0, a buffer without records, a producer, another origin than the client, KLOG_APPEND_NONBLOCK,
- * KLOG_APPEND_IF_LOG_END and record_errors return KLOG_ERR_INVALID_ARGUMENT.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
- * disk I/O). packed and results are required; opts and err are nullable. Each element of results must have been
- * initialised with KLOG_INIT.
- */
-KLOG_NODISCARD
-klog_status klog_append_each_packed(klog_log log,
-                                    const void *packed,
-                                    size_t len,
-                                    const klog_append_options *opts,
-                                    klog_append_result *results,
-                                    size_t count,
-                                    klog_error *err);
-
-/**
- * Appends encoded record batches. The input is not modified. If it ends inside a batch, the call appends nothing and
- * returns KLOG_ERR_CORRUPT_MESSAGE. KLOG_ORIGIN_REPLICATION ignores such a batch instead. If there is nothing to
- * append, the call returns KLOG_OK with the offsets -1.
- *
- * With KLOG_ORIGIN_CLIENT, pass one batch as a producer sends it, or messages of magic 0 or 1, which are converted to
- * one batch. Every record is validated, and offsets and the leader epoch are assigned. The topic's timestamp type and
- * codec apply. A duplicate of one of the producer's last five batches returns KLOG_OK with the original offsets.
- *
- * With KLOG_ORIGIN_REPLICATION, pass any number of batches; they keep their offsets and epochs. With
- * KLOG_APPEND_HAS_EPOCH, batches with an epoch above opts->leader_epoch are skipped. A follower is not fenced: a
- * batch of an older epoch removes the log's later epochs.
- *
- * With KLOG_ORIGIN_RAFT_LEADER, the batches keep their offsets too, and each must have the epoch of the append
- * (default: the log's latest, or 0). An older epoch returns KLOG_ERR_FENCED_LEADER_EPOCH, as for a client.
- *
- * Errors: those of klog_append, KLOG_ERR_CORRUPT_MESSAGE, KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE and
- * KLOG_ERR_TRANSACTION_COORDINATOR_FENCED; for a follower also KLOG_ERR_UNEXPECTED_APPEND_OFFSET and
- * KLOG_ERR_OFFSETS_OUT_OF_ORDER.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
- * disk I/O). batches is required unless len is 0; opts, out and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_append_batches(klog_log log,
-                                const void *batches,
-                                size_t len,
-                                const klog_append_options *opts,
-                                klog_append_result *out,
-                                klog_error *err);
-
-/**
- * Appends one record without headers and writes its offset to *offset. A null pointer stores a null key or value.
- *
- * timestamp_ms is in milliseconds since 1970, or KLOG_TIMESTAMP_NONE. Both 0 and KLOG_TIMESTAMP_NOW mean now.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
- * disk I/O). key and value are required unless their length is 0; offset and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_append_one(klog_log log,
-                            const void *key,
-                            size_t key_len,
-                            const void *value,
-                            size_t value_len,
-                            int64_t timestamp_ms,
-                            int64_t *offset,
-                            klog_error *err);
-
-/**
- * Appends the marker that ends a producer's transaction: commit is 1 to commit, 0 to abort. Returns
- * KLOG_ERR_INVALID_PRODUCER_EPOCH for an outdated producer epoch, and KLOG_ERR_TRANSACTION_COORDINATOR_FENCED for a
- * coordinator epoch below that of the producer's last marker.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
- * disk I/O). out and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_append_marker(klog_log log,
-                               int64_t producer_id,
-                               int32_t producer_epoch,
-                               uint32_t commit,
-                               int32_t coordinator_epoch,
-                               klog_append_result *out,
-                               klog_error *err);
-
-/**
- * Like klog_append_marker, with options: the leader epoch, KLOG_APPEND_TXN_V2 for transaction version 2, the durability
- * and the expected log end. Options that do not apply to a marker, such as a producer or a codec, return
- * KLOG_ERR_INVALID_ARGUMENT.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
- * disk I/O). opts, out and err are nullable.
- *
- * # Safety
- *
- * opts must be null or valid for reading, and out and err null or valid for writing.
- */
-KLOG_NODISCARD
-klog_status klog_append_marker_with(klog_log log,
-                                    int64_t producer_id,
-                                    int32_t producer_epoch,
-                                    uint32_t commit,
-                                    int32_t coordinator_epoch,
-                                    const klog_append_options *opts,
-                                    klog_append_result *out,
-                                    klog_error *err);
-
-/**
  * Appends to many logs of a manager in one call. Each item becomes one batch, as with klog_append, and gets its own
  * status. Items are appended in order, and a failure does not stop the rest. With KLOG_DURABILITY_FSYNC each log is
  * synced once, at the end.
@@ -3294,61 +1669,6 @@ klog_status klog_append_many(klog_manager manager,
                              size_t count,
                              const klog_append_options *opts,
                              klog_error *err);
-
-/**
- * One append of klog_append_many_packed. log, packed and len are inputs; the other fields are outputs.
- */
-typedef struct {
-    /**
-     * Where to append.
-     */
-    klog_log log;
-    /**
-     * A packed buffer with the records of one batch.
-     */
-    const void *packed;
-    /**
-     * Length of packed in bytes.
-     */
-    uint64_t len;
-    /**
-     * Out: first offset assigned, -1 if nothing was appended.
-     */
-    int64_t first_offset;
-    /**
-     * Out: last offset assigned, -1 if nothing was appended.
-     */
-    int64_t last_offset;
-    /**
-     * Out: the append time if the topic uses LogAppendTime, otherwise -1.
-     */
-    int64_t log_append_time_ms;
-    /**
-     * Out: the status of this append.
-     */
-    klog_status status;
-    /**
-     * Out: Kafka's error code, or 0.
-     */
-    int32_t kafka_code;
-    /**
-     * Reserved; must be 0.
-     */
-    uint64_t reserved;
-} klog_packed_item;
-
-/**
- * Like klog_append_many, but each item is a packed buffer.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
- * disk I/O). items is required unless count is 0; opts and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_append_many_packed(klog_manager manager,
-                                    klog_packed_item *items,
-                                    size_t count,
-                                    const klog_append_options *opts,
-                                    klog_error *err);
 
 /**
  * Returns the partition that Kafka's Java producer chooses for a key in a topic with that many partitions.
@@ -3454,19 +1774,6 @@ klog_status klog_appender_add(klog_appender appender,
                               klog_error *err);
 
 /**
- * Like klog_appender_add, but takes a packed buffer of len bytes (see docs/reference/format.md).
- *
- * Thread class T0 (thread-safe), cost class C4 (may wait). packed is required; ticket and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_appender_add_packed(klog_appender appender,
-                                     const void *packed,
-                                     size_t len,
-                                     int64_t timeout_ms,
-                                     uint64_t *ticket,
-                                     klog_error *err);
-
-/**
  * Waits until a ticket's records are appended and, with KLOG_DURABILITY_FSYNC, synced. out->first_offset, last_offset
  * and records describe the ticket; the other fields describe its batch. Any thread may wait for a ticket, repeatedly,
  * and after the manager is closed. At least the last 16000 results are kept.
@@ -3523,272 +1830,52 @@ klog_status klog_appender_close(klog_appender appender,
 #define KLOG_CLOSE_KEEP_RESULTS 4
 
 /* ==============================================================================================================
- * 14. Log: atomic writes
+ * 7. More ways to read
  * ============================================================================================================== */
 
 /**
- * Handle of a write batch: the items of an atomic write.
- */
-typedef struct {
-    /**
-     * Opaque.
-     */
-    uint64_t id;
-} klog_write_batch;
-
-/**
- * Opens an empty write batch: appends, commits and conditions that klog_write applies together. Each is an item, numbered
- * from 0 in the order of the calls. A call that fails adds no item.
+ * Copies the record at offset or, with KLOG_OFFSET_LAST, the last record into buf, without waiting. The key, value and
+ * headers of *record point into buf. If record is null, buf receives a packed buffer (docs/reference/format.md) instead.
+ * isolation is a KLOG_ISOLATION_ constant. Checksums are verified.
  *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
+ * Returns KLOG_ERR_END at the log end, and if the record was compacted away, is a control record or is hidden by the
+ * isolation. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log. With the default isolation, returns
+ * KLOG_ERR_WOULD_BLOCK from the first offset of an open transaction on, and for the last record. *needed receives the
+ * buffer size that the record needs; if cap is less, returns KLOG_ERR_BUFFER_TOO_SMALL.
+ *
+ * The manager keeps the batches of its last 16 gets, up to 8 MiB, so another get from one of them needs no I/O.
+ * Gets of consecutive offsets read ahead, as a cursor does.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf may be null with cap 0; record, needed and err are
+ * nullable.
+ *
+ * # Safety
+ *
+ * Each pointer that is not null must be valid for writing; buf for cap bytes.
  */
 KLOG_NODISCARD
-klog_status klog_write_batch_open(klog_manager manager,
-                                  klog_write_batch *out,
-                                  klog_error *err);
+klog_status klog_get(klog_log log,
+                     int64_t offset,
+                     uint32_t isolation,
+                     void *buf,
+                     size_t cap,
+                     klog_record *record,
+                     size_t *needed,
+                     klog_error *err);
 
 /**
- * Adds an append of records to a log, as one record batch with the topic's compression.type. The records are copied, and
- * klog_write validates them.
+ * Returns the record at offset or, with KLOG_OFFSET_LAST, the last record, without waiting. It is valid until the next
+ * call on the cursor, which continues after it. Returns KLOG_ERR_END at the log end, and if the record was compacted
+ * away or is hidden by the cursor's options. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log, and
+ * KLOG_ERR_WOULD_BLOCK as klog_get does. A record in the same batch as the last one needs no I/O.
  *
- * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). records is required unless count is 0; err is nullable.
+ * Thread class T1 (one thread at a time), cost class C2 (page cache I/O). record is required; err is nullable.
  */
 KLOG_NODISCARD
-klog_status klog_write_batch_append(klog_write_batch batch,
-                                    klog_log log,
-                                    const klog_record *records,
-                                    size_t count,
-                                    klog_error *err);
-
-/**
- * Like klog_write_batch_append, but takes a packed buffer.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). packed is required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_write_batch_append_packed(klog_write_batch batch,
-                                           klog_log log,
-                                           const void *packed,
-                                           size_t len,
-                                           klog_error *err);
-
-/**
- * Adds a commit of the next offset that a group will read from a log, as klog_group_commit stores it. That log may be in any
- * directory of the manager. group_len may be KLOG_NTS.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). group is required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_write_batch_commit_offset(klog_write_batch batch,
-                                           klog_log log,
-                                           const char *group,
-                                           size_t group_len,
-                                           int64_t offset,
-                                           klog_error *err);
-
-/**
- * Adds the condition that a log ends at offset before the write. Otherwise klog_write returns KLOG_ERR_LOG_END_MISMATCH, with
- * the log end offset in err->offset.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_write_batch_expect_end(klog_write_batch batch,
-                                        klog_log log,
-                                        int64_t offset,
-                                        klog_error *err);
-
-/**
- * Handle of a table: the latest record of each key in a log or a topic.
- */
-typedef struct {
-    /**
-     * Opaque.
-     */
-    uint64_t id;
-} klog_table;
-
-/**
- * Adds the condition of klog_table_append_if: before the write, the latest record of key is at expected_offset in log, or the
- * key is absent for KLOG_KEY_ABSENT. Otherwise klog_write returns KLOG_ERR_KEY_MISMATCH. The key is copied, and the batch keeps
- * the table's memory until it is cleared.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). key is required unless key_len is 0; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_write_batch_expect_key(klog_write_batch batch,
-                                        klog_table table,
-                                        klog_log log,
-                                        const void *key,
-                                        size_t key_len,
-                                        int64_t expected_offset,
-                                        klog_error *err);
-
-/**
- * Returns the offsets that the last klog_write has assigned to an item. Returns KLOG_ERR_INVALID_ARGUMENT if that write has
- * appended nothing for it.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). out is required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_write_batch_result(klog_write_batch batch,
-                                    size_t item,
-                                    klog_append_result *out,
-                                    klog_error *err);
-
-/**
- * Removes all items, and keeps the memory for the next ones.
- *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_write_batch_clear(klog_write_batch batch,
-                                   klog_error *err);
-
-/**
- * Closes a write batch. It writes nothing.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O).
- */
-klog_status klog_write_batch_close(klog_write_batch batch);
-
-/**
- * Applies all items of a batch or none, across errors, kills and power loss. They are durable when the call returns, and
- * concurrent writes share one sync. The batch keeps its items until klog_write_batch_clear.
- *
- * The logs of all appends and conditions must be in one log directory, and so must __consumer_offsets if there is a commit;
- * otherwise the call returns KLOG_ERR_INVALID_ARGUMENT. A write holds at most 64 MiB. failed_item receives the item that
- * caused a failure, or -1. A failed call stores nothing, except that after KLOG_ERR_KAFKA_STORAGE_ERROR reopening the manager
- * may complete the whole write.
- *
- * Thread class T1 (one thread at a time), cost class C3 (may block on disk I/O). failed_item and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_write(klog_write_batch batch,
-                       int64_t *failed_item,
-                       klog_error *err);
-
-/* ==============================================================================================================
- * 15. Log: cursors and views
- * ============================================================================================================== */
-
-/**
- * Handle of a cursor: a read position in a log.
- */
-typedef struct {
-    /**
-     * Opaque.
-     */
-    uint64_t id;
-} klog_cursor;
-
-/**
- * Opens a cursor at start_offset, which may be inside a batch. The offset is checked by the first read. The options
- * apply to every read: with a nonzero timeout_ms the cursor waits for new records. opts->cancel applies for as long as
- * the token is open. start_offset may also be a KLOG_OFFSET_ constant.
- *
- * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O) or, with KLOG_OFFSET_LAST, C2 (page cache I/O).
- * opts and err are nullable; out is required, null on failure.
- */
-KLOG_NODISCARD
-klog_status klog_cursor_open(klog_log log,
-                             int64_t start_offset,
-                             const klog_read_options *opts,
-                             klog_cursor *out,
-                             klog_error *err);
-
-/**
- * As the offset of a cursor, klog_read, klog_view_open or klog_aborted_txns: the log start offset.
- */
-#define KLOG_OFFSET_EARLIEST -101
-
-/**
- * As a cursor's offset: the end of what its isolation can read, so that it returns only new records.
- */
-#define KLOG_OFFSET_LATEST -102
-
-/**
- * As a cursor's offset: the last record that it can return, or else KLOG_OFFSET_LATEST. Finding it reads the log.
- */
-#define KLOG_OFFSET_LAST -103
-
-/**
- * klog_cursor_resume without a valid position: start at KLOG_OFFSET_EARLIEST.
- */
-#define KLOG_RESET_EARLIEST 0
-
-/**
- * klog_cursor_resume without a valid position: start at KLOG_OFFSET_LATEST.
- */
-#define KLOG_RESET_LATEST 1
-
-/**
- * klog_cursor_resume without a valid position: return KLOG_ERR_OFFSET_OUT_OF_RANGE.
- */
-#define KLOG_RESET_ERROR 2
-
-/**
- * Record: timestamp_ms is valid. Set by reads. If it is not set, an append uses the current time.
- */
-#define KLOG_RECORD_HAS_TIMESTAMP 1
-
-/**
- * Record: a control record. Set by reads; not for appends.
- */
-#define KLOG_RECORD_CONTROL 2
-
-/**
- * Record: belongs to a transaction. Set by reads, ignored by appends.
- */
-#define KLOG_RECORD_TRANSACTIONAL 4
-
-/**
- * Record: its timestamp is the time of the append. Set by reads, ignored by appends.
- */
-#define KLOG_RECORD_LOG_APPEND_TIME 8
-
-/**
- * Returns up to min(cap, max_records) records. Their keys, values and headers are valid until the next call on the
- * cursor. out->records is the number of records, and out->next_offset the cursor's new position.
- *
- * At the end of the readable data, returns KLOG_ERR_END if timeout_ms is 0, or KLOG_ERR_WOULD_BLOCK if an open
- * transaction stops the default isolation there. Otherwise it waits for opts->min_bytes; when the timeout expires it
- * returns the available records, or KLOG_ERR_TIMED_OUT if there are none. out is written in all these cases. A wait
- * can also end with KLOG_ERR_CANCELLED or KLOG_ERR_CLOSED. The cursor keeps its position.
- *
- * Checksums are verified. Corruption is reported once, after the records that precede it, and the next call resumes
- * after it.
- *
- * A truncation drops the records that the cursor has read ahead. If it removed records below the cursor's position,
- * one call returns KLOG_ERR_OFFSET_OUT_OF_RANGE with KLOG_ERRF_LOG_TRUNCATED, even if cap is 0. err->offset is then the
- * first offset that was removed, and the next call resumes at out->next_offset.
- *
- * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). records
- * is required unless cap is 0; out is required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_cursor_next(klog_cursor cursor,
-                             klog_record *records,
-                             size_t cap,
-                             klog_read_result *out,
-                             klog_error *err);
-
-/**
- * Like klog_cursor_next, but writes a packed buffer of at most cap bytes. out->bytes is the size written. out->records
- * does not count the batch entries of KLOG_READ_BATCH_INFO. If the first record does not fit, returns
- * KLOG_ERR_BUFFER_TOO_SMALL and sets out->bytes_needed. The contents of buf are unspecified beyond out->bytes.
- *
- * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). buf and
- * out are required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_cursor_next_packed(klog_cursor cursor,
-                                    void *buf,
-                                    size_t cap,
-                                    klog_read_result *out,
-                                    klog_error *err);
+klog_status klog_cursor_get(klog_cursor cursor,
+                            int64_t offset,
+                            klog_record *record,
+                            klog_error *err);
 
 /**
  * Moves the cursor to offset, which is checked by the next read. Records returned earlier become invalid. offset may
@@ -3840,181 +1927,50 @@ klog_status klog_cursor_skipped(klog_cursor cursor,
                                 klog_error *err);
 
 /**
- * Returns the record at offset or, with KLOG_OFFSET_LAST, the last record, without waiting. It is valid until the next
- * call on the cursor, which continues after it. Returns KLOG_ERR_END at the log end, and if the record was compacted
- * away or is hidden by the cursor's options. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log, and
- * KLOG_ERR_WOULD_BLOCK as klog_get does. A record in the same batch as the last one needs no I/O.
- *
- * Thread class T1 (one thread at a time), cost class C2 (page cache I/O). record is required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_cursor_get(klog_cursor cursor,
-                            int64_t offset,
-                            klog_record *record,
-                            klog_error *err);
-
-/**
- * Closes the cursor and invalidates its records. A call waiting on it returns KLOG_ERR_CLOSED.
- *
- * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
- */
-klog_status klog_cursor_close(klog_cursor cursor);
-
-/**
- * Like klog_cursor_open, but starts at a group's committed offset. reset is the KLOG_RESET_ constant that applies if
- * the group has none, or retention has deleted it; klog_cursor_skipped then returns how many offsets it has lost.
- * Reading commits nothing: call klog_group_commit. With KLOG_OPEN_CONSUMER the call refreshes the log and may
- * block on disk I/O, and returns KLOG_ERR_BUSY if another consumer has the group in this log.
- *
- * If compaction has removed a tombstone that the group has not read, one call returns KLOG_ERR_OFFSET_OUT_OF_RANGE:
- * this one, or a read of the cursor. The group keeps its position, and the next call continues there. State that was
- * built from the log may still have the deleted key, so rebuild it from the log start. A broker's partition, and any
- * log with klog.defaults=kafka, does not report this.
- *
- * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first
- * call, which replays __consumer_offsets. opts and err are nullable; group and out are required; out is null on
- * failure.
- */
-KLOG_NODISCARD
-klog_status klog_cursor_resume(klog_log log,
-                               const char *group,
-                               size_t group_len,
-                               uint32_t reset,
-                               const klog_read_options *opts,
-                               klog_cursor *out,
-                               klog_error *err);
-
-/**
- * Copies the record at offset or, with KLOG_OFFSET_LAST, the last record into buf, without waiting. The key, value and
- * headers of *record point into buf. If record is null, buf receives a packed buffer (docs/reference/format.md) instead.
- * isolation is a KLOG_ISOLATION_ constant. Checksums are verified.
- *
- * Returns KLOG_ERR_END at the log end, and if the record was compacted away, is a control record or is hidden by the
- * isolation. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log. With the default isolation, returns
- * KLOG_ERR_WOULD_BLOCK from the first offset of an open transaction on, and for the last record. *needed receives the
- * buffer size that the record needs; if cap is less, returns KLOG_ERR_BUFFER_TOO_SMALL.
- *
- * The manager keeps the batches of its last 16 gets, up to 8 MiB, so another get from one of them needs no I/O.
- * Gets of consecutive offsets read ahead, as a cursor does.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf may be null with cap 0; record, needed and err are
- * nullable.
- *
- * # Safety
- *
- * Each pointer that is not null must be valid for writing; buf for cap bytes.
- */
-KLOG_NODISCARD
-klog_status klog_get(klog_log log,
-                     int64_t offset,
-                     uint32_t isolation,
-                     void *buf,
-                     size_t cap,
-                     klog_record *record,
-                     size_t *needed,
-                     klog_error *err);
-
-/**
- * The data of a view, both as memory and as a file region.
+ * The result of a lookup by timestamp.
  */
 typedef struct {
     /**
-     * In: sizeof(klog_view_info).
+     * In: sizeof(klog_timestamp_offset).
      */
     uint32_t struct_size;
     /**
-     * KLOG_READF_ bits.
+     * Reserved; must be 0.
      */
     uint32_t flags;
     /**
-     * The batches: read-only, valid until klog_view_close. Null if there are none.
+     * The record's timestamp; -1 for the earliest and latest offsets.
      */
-    const void *data;
+    int64_t timestamp_ms;
     /**
-     * Length of data in bytes.
+     * The record's offset; -1 if no record matches.
      */
-    uint64_t len;
+    int64_t offset;
     /**
-     * Base offset of the first batch, which may be below the requested offset. The requested offset if there is no
-     * complete batch.
+     * Leader epoch of its batch, -1 for none.
      */
-    int64_t first_offset;
-    /**
-     * The offset at which to continue reading.
-     */
-    int64_t next_offset;
-    /**
-     * Base offset of the segment, or -1 if there was nothing to read.
-     */
-    int64_t segment_base_offset;
-    /**
-     * Where the bytes begin in the segment file, for sendfile.
-     */
-    uint64_t position;
-    /**
-     * Descriptor of the segment file, or -1 if the view is empty. The view owns it: do not close it or write to it.
-     * It has its own file position, unless the process can no longer open the file.
-     */
-    int32_t fd;
+    int32_t leader_epoch;
     /**
      * Reserved; must be 0.
      */
     uint32_t reserved0;
-    /**
-     * Reserved; must be 0.
-     */
-    uint64_t reserved[3];
-} klog_view_info;
+} klog_timestamp_offset;
 
 /**
- * Handle of a view: zero-copy access to stored batches.
- */
-typedef struct {
-    /**
-     * Opaque.
-     */
-    uint64_t id;
-} klog_view;
-
-/**
- * Opens a zero-copy view of the batches that klog_read would return, up to max_bytes (0: the end of the segment). info
- * describes them as memory, and as a file region for sendfile. Both stay valid until klog_view_close, even if the log
- * is truncated, compacted or deleted, or the manager is closed. At the end of the log the view has len 0 and must
- * still be closed.
+ * Finds the first record at or after timestamp_ms. Special values: -1 latest, -2 and -4 earliest, -3 the largest
+ * timestamp; -5 and -6 return KLOG_ERR_UNSUPPORTED. If no record matches, returns KLOG_OK with offset -1. Unlike in
+ * Kafka, the search continues after a segment whose matching records were deleted or compacted.
  *
- * To end before a batch whose length or offsets are corrupt, the call reads every batch header. KLOG_READ_UNCHECKED
- * saves that time.
- *
- * The memory is a read-only mapping, so an I/O error raises SIGBUS. With KLOG_OPEN_NO_MMAP, or where mapping is
- * unsupported, it is a copy. Checksums are not verified; klog_decode does that. With KLOG_ISOLATION_TXN_COMMITTED,
- * call klog_aborted_txns from start_offset to info->next_offset. Each view holds a file descriptor.
- *
- * With a nonzero opts->timeout_ms, waits like klog_read and can return KLOG_ERR_TIMED_OUT, KLOG_ERR_CANCELLED,
- * KLOG_ERR_CLOSED or KLOG_ERR_DIR_OFFLINE.
- *
- * Other errors: KLOG_ERR_OFFSET_OUT_OF_RANGE, KLOG_ERR_NO_FILES, KLOG_ERR_NO_MEMORY.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with opts->timeout_ms, C4 (may wait). opts and err
- * are nullable; out, null on failure, and info are required.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). out is required; err is nullable.
  */
 KLOG_NODISCARD
-klog_status klog_view_open(klog_log log,
-                           int64_t start_offset,
-                           const klog_read_options *opts,
-                           klog_view *out,
-                           klog_view_info *info,
-                           klog_error *err);
-
-/**
- * Releases a view's memory and descriptor. It may be called after the log is deleted or the manager is closed.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O) or, if it frees the last reference to a deleted segment, C3
- * (may block on disk I/O).
- */
-klog_status klog_view_close(klog_view view);
+klog_status klog_offset_for_timestamp(klog_log log,
+                                      int64_t timestamp_ms,
+                                      klog_timestamp_offset *out,
+                                      klog_error *err);
 
 /* ==============================================================================================================
- * 16. Log: reading a whole topic
+ * 8. Reading a whole topic
  * ============================================================================================================== */
 
 /**
@@ -4133,24 +2089,6 @@ klog_status klog_topic_cursor_next(klog_topic_cursor cursor,
                                    klog_error *err);
 
 /**
- * Like klog_topic_cursor_next, but writes the records as a packed buffer of at most size bytes. If the first record does
- * not fit, returns KLOG_ERR_BUFFER_TOO_SMALL, and err->position is the size that it needs.
- *
- * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). buf,
- * partitions and count are required; cancel and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_topic_cursor_next_packed(klog_topic_cursor cursor,
-                                          void *buf,
-                                          size_t size,
-                                          int32_t *partitions,
-                                          size_t cap,
-                                          size_t *count,
-                                          int64_t timeout_ms,
-                                          klog_cancel cancel,
-                                          klog_error *err);
-
-/**
  * Commits for the cursor's group the positions after the records that it has returned, in all partitions. Those records
  * stay valid. durability and the errors are those of klog_group_commit.
  *
@@ -4171,8 +2109,47 @@ klog_status klog_topic_cursor_commit(klog_topic_cursor cursor,
 klog_status klog_topic_cursor_close(klog_topic_cursor cursor);
 
 /* ==============================================================================================================
- * 17. Log: consumer groups
+ * 9. Consumer groups
  * ============================================================================================================== */
+
+/**
+ * Like klog_cursor_open, but starts at a group's committed offset. reset is the KLOG_RESET_ constant that applies if
+ * the group has none, or retention has deleted it; klog_cursor_skipped then returns how many offsets it has lost.
+ * Reading commits nothing: call klog_group_commit. With KLOG_OPEN_CONSUMER the call refreshes the log and may
+ * block on disk I/O, and returns KLOG_ERR_BUSY if another consumer has the group in this log.
+ *
+ * If compaction has removed a tombstone that the group has not read, one call returns KLOG_ERR_OFFSET_OUT_OF_RANGE:
+ * this one, or a read of the cursor. The group keeps its position, and the next call continues there. State that was
+ * built from the log may still have the deleted key, so rebuild it from the log start. A broker's partition, and any
+ * log with klog.defaults=kafka, does not report this.
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first
+ * call, which replays __consumer_offsets. opts and err are nullable; group and out are required; out is null on
+ * failure.
+ */
+KLOG_NODISCARD
+klog_status klog_cursor_resume(klog_log log,
+                               const char *group,
+                               size_t group_len,
+                               uint32_t reset,
+                               const klog_read_options *opts,
+                               klog_cursor *out,
+                               klog_error *err);
+
+/**
+ * klog_cursor_resume without a valid position: start at KLOG_OFFSET_EARLIEST.
+ */
+#define KLOG_RESET_EARLIEST 0
+
+/**
+ * klog_cursor_resume without a valid position: start at KLOG_OFFSET_LATEST.
+ */
+#define KLOG_RESET_LATEST 1
+
+/**
+ * klog_cursor_resume without a valid position: return KLOG_ERR_OFFSET_OUT_OF_RANGE.
+ */
+#define KLOG_RESET_ERROR 2
 
 /**
  * Stores the next offset that a consumer group will read from the log. group is any UTF-8 name; group_len may be
@@ -4238,212 +2215,7 @@ klog_status klog_group_list(klog_manager manager,
 #define KLOG_ALL_PARTITIONS -1
 
 /* ==============================================================================================================
- * 18. Log: tables
- * ============================================================================================================== */
-
-/**
- * Table options. Every field except struct_size defaults to zero.
- */
-typedef struct {
-    /**
-     * sizeof(klog_table_options).
-     */
-    uint32_t struct_size;
-    /**
-     * Reserved; must be 0.
-     */
-    uint32_t flags;
-    /**
-     * The memory limit of the index, which takes at most 40 bytes per key. Default: none.
-     */
-    uint64_t max_bytes;
-    /**
-     * Cancels klog_table_open.
-     */
-    klog_cancel cancel;
-    /**
-     * Reserved; must be 0.
-     */
-    uint64_t reserved[5];
-} klog_table_options;
-
-/**
- * Reads a partition, or a whole topic for KLOG_ALL_PARTITIONS, and indexes its keys in memory. Nothing is written.
- * Every later call on the table sees all appends that the manager has acknowledged or, if it is read-only, refreshed.
- * A key whose latest record is a tombstone is absent. Records without a key, and those of open and aborted
- * transactions, are ignored. See docs/using/tables.md.
- *
- * Returns KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if there is no such log, and KLOG_ERR_CANCELLED if opts->cancel fires.
- * This and every later call return KLOG_ERR_LIMIT if the keys exceed opts->max_bytes, and KLOG_ERR_CORRUPT_MESSAGE if a
- * corrupt batch may hold the result.
- *
- * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). opts and err are nullable; topic and out are
- * required; out is null on failure.
- */
-KLOG_NODISCARD
-klog_status klog_table_open(klog_manager manager,
-                            const char *topic_name,
-                            size_t topic_len,
-                            int32_t partition,
-                            const klog_table_options *opts,
-                            klog_table *out,
-                            klog_error *err);
-
-/**
- * The partition and the size of a table's record.
- */
-typedef struct {
-    /**
-     * In: sizeof(klog_table_result).
-     */
-    uint32_t struct_size;
-    /**
-     * The partition that holds the record.
-     */
-    int32_t partition;
-    /**
-     * The buffer size that the record needs.
-     */
-    uint64_t bytes_needed;
-    /**
-     * Reserved; must be 0.
-     */
-    uint64_t reserved[4];
-} klog_table_result;
-
-/**
- * Copies the latest record of a key into buf. The key, value and headers of *record point into buf. If record is null,
- * buf receives a packed buffer (docs/reference/format.md) instead.
- *
- * Returns KLOG_ERR_END if the key is absent. Returns KLOG_ERR_BUFFER_TOO_SMALL, and writes out, if cap is less than
- * out->bytes_needed.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) after a truncation or a
- * move, when it reads the log again. key is required unless key_len is 0; buf may be null with cap 0; record, out and
- * err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_table_get(klog_table table,
-                           const void *key,
-                           size_t key_len,
-                           void *buf,
-                           size_t cap,
-                           klog_record *record,
-                           klog_table_result *out,
-                           klog_error *err);
-
-/**
- * As the expected offset of a key: the key has no record, or its latest one is a tombstone.
- */
-#define KLOG_KEY_ABSENT -1
-
-/**
- * Returns the number of keys.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) after a truncation, a move
- * or compaction, when it may read the log again. count is required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_table_count(klog_table table,
-                             uint64_t *count,
-                             klog_error *err);
-
-/**
- * Like klog_append, but only if the latest record of key is at expected_offset, or the key is absent for
- * KLOG_KEY_ABSENT. log is one of the table's logs, and all writers of the key must use the same one. The records may
- * have any keys. Appends of other keys never make it fail.
- *
- * Returns KLOG_ERR_KEY_MISMATCH otherwise, with the key's offset or -1 in err->offset. Returns
- * KLOG_ERR_INVALID_TXN_STATE while an open transaction has a later record of the key.
- *
- * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, as klog_table_get and klog_append, C3 (may block on
- * disk I/O). key is required unless key_len is 0; records is required unless count is 0; opts, out and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_table_append_if(klog_table table,
-                                 klog_log log,
-                                 const void *key,
-                                 size_t key_len,
-                                 int64_t expected_offset,
-                                 const klog_record *records,
-                                 size_t count,
-                                 const klog_append_options *opts,
-                                 klog_append_result *out,
-                                 klog_error *err);
-
-/**
- * Like klog_table_append_if, but takes a packed buffer of len bytes, as klog_append_packed does.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, as klog_table_get and klog_append, C3 (may block on
- * disk I/O). key is required unless key_len is 0; packed is required; opts, out and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_table_append_if_packed(klog_table table,
-                                        klog_log log,
-                                        const void *key,
-                                        size_t key_len,
-                                        int64_t expected_offset,
-                                        const void *packed,
-                                        size_t len,
-                                        const klog_append_options *opts,
-                                        klog_append_result *out,
-                                        klog_error *err);
-
-/**
- * Closes a table. Its memory is freed once its cursors are closed too.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O).
- */
-klog_status klog_table_close(klog_table table);
-
-/**
- * Handle of an iteration over a table.
- */
-typedef struct {
-    /**
-     * Opaque.
-     */
-    uint64_t id;
-} klog_table_cursor;
-
-/**
- * Starts an iteration that returns one record for each key that the table has now. For a key that changes meanwhile it
- * returns the old record or a newer one, or none if the key was deleted. It takes 24 bytes per key.
- *
- * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable; out is required, null on
- * failure.
- */
-KLOG_NODISCARD
-klog_status klog_table_cursor_open(klog_table table,
-                                   klog_table_cursor *out,
-                                   klog_error *err);
-
-/**
- * Returns the next record as klog_table_get does, or KLOG_ERR_END after the last one. After any error except
- * corruption, the next call returns the same key.
- *
- * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, as klog_table_get, C3 (may block on disk
- * I/O). buf may be null with cap 0; record, out and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_table_cursor_next(klog_table_cursor cursor,
-                                   void *buf,
-                                   size_t cap,
-                                   klog_record *record,
-                                   klog_table_result *out,
-                                   klog_error *err);
-
-/**
- * Ends an iteration.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O).
- */
-klog_status klog_table_cursor_close(klog_table_cursor cursor);
-
-/* ==============================================================================================================
- * 19. Log: waiting
+ * 10. Waiting and cancellation
  * ============================================================================================================== */
 
 /**
@@ -4645,424 +2417,467 @@ klog_status klog_waiter_poll(klog_waiter waiter,
  */
 klog_status klog_waiter_close(klog_waiter waiter);
 
+/**
+ * Creates a cancellation token. Once it is fired, calls that were given the token return KLOG_ERR_CANCELLED: blocked
+ * calls wake up, running calls stop soon, and later calls return immediately. Completed work is kept. A token cannot
+ * be reset.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_cancel_create(klog_cancel *out,
+                               klog_error *err);
+
+/**
+ * Cancels current and future calls that use the token. It takes no lock, allocates nothing and preserves errno, so a
+ * signal handler may call it.
+ *
+ * Thread class T3 (async-signal-safe); cost class C0 (lock-free), with a system call if a call sleeps.
+ */
+klog_status klog_cancel_fire(klog_cancel cancel);
+
+/**
+ * Closes a token. Calls that use it continue and can no longer be cancelled.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O).
+ */
+klog_status klog_cancel_close(klog_cancel cancel);
+
 /* ==============================================================================================================
- * 20. Log: offsets, epochs and truncation
+ * 11. Tables
  * ============================================================================================================== */
 
 /**
- * Returns the log end offset: the next offset to be assigned.
- *
- * Thread class T0 (thread-safe), cost class C0 (lock-free). out is required.
- */
-KLOG_NODISCARD
-klog_status klog_log_end_offset(klog_log log,
-                                int64_t *out);
-
-/**
- * A consistent snapshot of a log's offsets and sizes.
+ * Table options. Every field except struct_size defaults to zero.
  */
 typedef struct {
     /**
-     * In: sizeof(klog_log_info).
+     * sizeof(klog_table_options).
      */
     uint32_t struct_size;
     /**
-     * KLOG_LOG_HAS_TOPIC_ID if topic_id is valid.
+     * Reserved; must be 0.
      */
     uint32_t flags;
     /**
-     * The partition.
+     * The memory limit of the index, which takes at most 40 bytes per key. Default: none.
+     */
+    uint64_t max_bytes;
+    /**
+     * Cancels klog_table_open.
+     */
+    klog_cancel cancel;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved[5];
+} klog_table_options;
+
+/**
+ * Handle of a table: the latest record of each key in a log or a topic.
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_table;
+
+/**
+ * Reads a partition, or a whole topic for KLOG_ALL_PARTITIONS, and indexes its keys in memory. Nothing is written.
+ * Every later call on the table sees all appends that the manager has acknowledged or, if it is read-only, refreshed.
+ * A key whose latest record is a tombstone is absent. Records without a key, and those of open and aborted
+ * transactions, are ignored. See docs/using/tables.md.
+ *
+ * Returns KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if there is no such log, and KLOG_ERR_CANCELLED if opts->cancel fires.
+ * This and every later call return KLOG_ERR_LIMIT if the keys exceed opts->max_bytes, and KLOG_ERR_CORRUPT_MESSAGE if a
+ * corrupt batch may hold the result.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). opts and err are nullable; topic and out are
+ * required; out is null on failure.
+ */
+KLOG_NODISCARD
+klog_status klog_table_open(klog_manager manager,
+                            const char *topic_name,
+                            size_t topic_len,
+                            int32_t partition,
+                            const klog_table_options *opts,
+                            klog_table *out,
+                            klog_error *err);
+
+/**
+ * The partition and the size of a table's record.
+ */
+typedef struct {
+    /**
+     * In: sizeof(klog_table_result).
+     */
+    uint32_t struct_size;
+    /**
+     * The partition that holds the record.
      */
     int32_t partition;
     /**
-     * The latest leader epoch, -1 for none.
+     * The buffer size that the record needs.
      */
-    int32_t latest_epoch;
-    /**
-     * The topic's id.
-     */
-    uint8_t topic_id[16];
-    /**
-     * The first offset that can be read.
-     */
-    int64_t log_start_offset;
-    /**
-     * The high watermark. It equals the log end offset unless the caller manages it.
-     */
-    int64_t high_watermark;
-    /**
-     * Readers of committed transactions stop here.
-     */
-    int64_t last_stable_offset;
-    /**
-     * The next offset to be assigned.
-     */
-    int64_t log_end_offset;
-    /**
-     * All records below this offset have been flushed.
-     */
-    int64_t recovery_point;
-    /**
-     * The first offset not yet compacted; -1 if the log was never compacted or is read-only.
-     */
-    int64_t first_dirty_offset;
-    /**
-     * Number of segments.
-     */
-    uint64_t segments;
-    /**
-     * Bytes of all .log files.
-     */
-    uint64_t bytes;
-    /**
-     * Number of known producers.
-     */
-    uint64_t producers;
+    uint64_t bytes_needed;
     /**
      * Reserved; must be 0.
      */
-    uint64_t reserved[8];
-} klog_log_info;
+    uint64_t reserved[4];
+} klog_table_result;
 
 /**
- * Returns a consistent snapshot of a log's offsets, epoch and sizes. The first call for a directory reads its cleaner
- * checkpoint. Waits while another thread holds the log's append lock; klog_log_end_offset never does.
+ * Copies the latest record of a key into buf. The key, value and headers of *record point into buf. If record is null,
+ * buf receives a packed buffer (docs/reference/format.md) instead.
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O). out is required; err is nullable.
+ * Returns KLOG_ERR_END if the key is absent. Returns KLOG_ERR_BUFFER_TOO_SMALL, and writes out, if cap is less than
+ * out->bytes_needed.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) after a truncation or a
+ * move, when it reads the log again. key is required unless key_len is 0; buf may be null with cap 0; record, out and
+ * err are nullable.
  */
 KLOG_NODISCARD
-klog_status klog_log_get_info(klog_log log,
-                              klog_log_info *out,
-                              klog_error *err);
-
-/**
- * A segment of a log: an entry of klog_segments.
- */
-typedef struct {
-    /**
-     * No record of the segment has a lower offset. In the first segment, it may be below the log start offset.
-     */
-    int64_t base_offset;
-    /**
-     * The base offset of the next segment or, for the active segment, the log end offset.
-     */
-    int64_t end_offset;
-    /**
-     * The size of its batches. A preallocated file is longer.
-     */
-    uint64_t bytes;
-    /**
-     * The largest timestamp of its records, or -1 if they have none.
-     */
-    int64_t max_timestamp_ms;
-    /**
-     * Its .log file. The text ends with a NUL, and is stored in the caller's buffer.
-     */
-    const char *path;
-    /**
-     * Bytes of path, without the NUL.
-     */
-    uint64_t path_len;
-    /**
-     * 1 for the segment that receives the appends, which is the last; otherwise 0.
-     */
-    uint32_t is_active;
-    /**
-     * Reserved; 0.
-     */
-    uint32_t reserved0;
-    /**
-     * Reserved; 0.
-     */
-    uint64_t reserved[2];
-} klog_segment;
-
-/**
- * Lists the log's segments as of one moment, by ascending offset. buf receives *count entries, followed by their paths,
- * so cap and *needed are in bytes. If cap is less than *needed, returns KLOG_ERR_BUFFER_TOO_SMALL. The log may roll
- * before the next call, so repeat until the list fits.
- *
- * Retention, compaction, a truncation or a move may change the files afterwards. klog_clean_pause prevents the first
- * two, and klog_flush makes the files durable.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O), and waits for the log's append lock. buf may be null
- * with cap 0; count is required; needed and err are nullable.
- *
- * # Safety
- *
- * Each pointer that is not null must be valid for writing; buf for cap bytes.
- */
-KLOG_NODISCARD
-klog_status klog_segments(klog_log log,
-                          klog_segment *buf,
-                          size_t cap,
-                          size_t *count,
-                          size_t *needed,
-                          klog_error *err);
-
-/**
- * The result of a lookup by timestamp.
- */
-typedef struct {
-    /**
-     * In: sizeof(klog_timestamp_offset).
-     */
-    uint32_t struct_size;
-    /**
-     * Reserved; must be 0.
-     */
-    uint32_t flags;
-    /**
-     * The record's timestamp; -1 for the earliest and latest offsets.
-     */
-    int64_t timestamp_ms;
-    /**
-     * The record's offset; -1 if no record matches.
-     */
-    int64_t offset;
-    /**
-     * Leader epoch of its batch, -1 for none.
-     */
-    int32_t leader_epoch;
-    /**
-     * Reserved; must be 0.
-     */
-    uint32_t reserved0;
-} klog_timestamp_offset;
-
-/**
- * Finds the first record at or after timestamp_ms. Special values: -1 latest, -2 and -4 earliest, -3 the largest
- * timestamp; -5 and -6 return KLOG_ERR_UNSUPPORTED. If no record matches, returns KLOG_OK with offset -1. Unlike in
- * Kafka, the search continues after a segment whose matching records were deleted or compacted.
- *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O). out is required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_offset_for_timestamp(klog_log log,
-                                      int64_t timestamp_ms,
-                                      klog_timestamp_offset *out,
-                                      klog_error *err);
-
-/**
- * Where a leader epoch ends.
- */
-typedef struct {
-    /**
-     * In: sizeof(klog_epoch_offset).
-     */
-    uint32_t struct_size;
-    /**
-     * The log's highest epoch at or below the requested one; -1 if the epoch is unknown.
-     */
-    int32_t leader_epoch;
-    /**
-     * The offset after that epoch's last record; -1 if the epoch is unknown.
-     */
-    int64_t end_offset;
-} klog_epoch_offset;
-
-/**
- * Returns the end of a leader epoch, like OffsetsForLeaderEpoch: the log's highest epoch at or below the given one,
- * and the offset after its last record. Both are -1 if the epoch is unknown.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out is required; err is
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_offset_for_epoch(klog_log log,
-                                  int32_t epoch,
-                                  klog_epoch_offset *out,
-                                  klog_error *err);
-
-/**
- * Records that a leader epoch starts at an offset, and removes the entries that conflict with it. As in Kafka, a restart
- * forgets an epoch without records, so store an election elsewhere, or append a record in the new epoch and flush it.
- *
- * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_epoch_assign(klog_log log,
-                              int32_t epoch,
-                              int64_t start_offset,
-                              klog_error *err);
-
-/**
- * Sets the high watermark, which may move backwards. hw is clamped to the valid range, and the result is written to
- * *out. Returns KLOG_ERR_INVALID_ARGUMENT unless KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT is in effect,
- * or the log has stored that choice.
- *
- * The value is stored by a close, by klog_checkpoint, and by background work every
- * replica.high.watermark.checkpoint.interval.ms. After a crash the log has the last stored value.
- *
- * If hw is inside a batch, cursors return the records below it, and raw reads stop before that batch.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out and err are
- * nullable.
- */
-KLOG_NODISCARD
-klog_status klog_high_watermark_set(klog_log log,
-                                    int64_t hw,
-                                    int64_t *out,
-                                    klog_error *err);
-
-/**
- * Like klog_high_watermark_set, but never lowers the high watermark, even if several threads call it at once. A leader
- * uses it when its followers report their progress. The resulting high watermark is written to *out. As in Kafka, an hw
- * beyond the log end offset returns KLOG_ERR_INVALID_ARGUMENT.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out and err are
- * nullable.
- *
- * # Safety
- *
- * Each pointer that is not null must be valid for writing.
- */
-KLOG_NODISCARD
-klog_status klog_high_watermark_raise(klog_log log,
-                                      int64_t hw,
-                                      int64_t *out,
-                                      klog_error *err);
-
-/**
- * Ends a log's time as a replica: durably clears the mark that KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT has
- * stored, and makes the high watermark follow the log end offset. All its records are committed from then on.
- *
- * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
- *
- * # Safety
- *
- * Each pointer that is not null must be valid for writing.
- */
-KLOG_NODISCARD
-klog_status klog_high_watermark_release(klog_log log,
-                                        klog_error *err);
-
-/**
- * The state of a producer in one log, as in Kafka's DescribeProducers.
- */
-typedef struct {
-    /**
-     * In: sizeof(klog_producer_state).
-     */
-    uint32_t struct_size;
-    /**
-     * Its current epoch.
-     */
-    int32_t producer_epoch;
-    /**
-     * The last sequence number of its last batch, or -1 if it has none in this epoch.
-     */
-    int32_t last_sequence;
-    /**
-     * The coordinator epoch of its last transaction marker, or -1 if it has none.
-     */
-    int32_t coordinator_epoch;
-    /**
-     * The last offset of its last batch, or -1 if it has none in this epoch.
-     */
-    int64_t last_offset;
-    /**
-     * The time of its last append, by which it expires. It is the timestamp of its last batch or marker during a
-     * transaction, in a broker's partition, and with klog.defaults=kafka.
-     */
-    int64_t last_timestamp_ms;
-    /**
-     * The first offset of its open transaction, or -1 if it has none.
-     */
-    int64_t txn_first_offset;
-    /**
-     * Reserved; 0.
-     */
-    uint64_t reserved[3];
-} klog_producer_state;
-
-/**
- * Returns the state of one producer, with its open transaction. Returns KLOG_ERR_END if the log does not know the
- * producer, or its id has expired.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out is required; err is
- * nullable.
- *
- * # Safety
- *
- * Each pointer that is not null must be valid for writing.
- */
-KLOG_NODISCARD
-klog_status klog_producer_get(klog_log log,
-                              int64_t producer_id,
-                              klog_producer_state *out,
-                              klog_error *err);
-
-/**
- * Lists the log's producers by ascending id, each with its most recent batches:
- *
- * producer ID epoch=E last_seq=S last_offset=O offset_delta=D ts=T coordinator_epoch=C txn_first=F
- *
- * pbatch ID seq=A..B offset=A..B ts=T
- *
- * txn_first is the first offset of an open transaction, or "-". *needed is the length with its NUL.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. buf may be null with cap
- * 0; needed and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_producers(klog_log log,
-                           char *buf,
+klog_status klog_table_get(klog_table table,
+                           const void *key,
+                           size_t key_len,
+                           void *buf,
                            size_t cap,
-                           size_t *needed,
+                           klog_record *record,
+                           klog_table_result *out,
                            klog_error *err);
 
 /**
- * A transaction that was aborted.
+ * As the expected offset of a key: the key has no record, or its latest one is a tombstone.
+ */
+#define KLOG_KEY_ABSENT -1
+
+/**
+ * Returns the number of keys.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) after a truncation, a move
+ * or compaction, when it may read the log again. count is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_table_count(klog_table table,
+                             uint64_t *count,
+                             klog_error *err);
+
+/**
+ * Like klog_append, but only if the latest record of key is at expected_offset, or the key is absent for
+ * KLOG_KEY_ABSENT. log is one of the table's logs, and all writers of the key must use the same one. The records may
+ * have any keys. Appends of other keys never make it fail.
+ *
+ * Returns KLOG_ERR_KEY_MISMATCH otherwise, with the key's offset or -1 in err->offset. Returns
+ * KLOG_ERR_INVALID_TXN_STATE while an open transaction has a later record of the key.
+ *
+ * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, as klog_table_get and klog_append, C3 (may block on
+ * disk I/O). key is required unless key_len is 0; records is required unless count is 0; opts, out and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_table_append_if(klog_table table,
+                                 klog_log log,
+                                 const void *key,
+                                 size_t key_len,
+                                 int64_t expected_offset,
+                                 const klog_record *records,
+                                 size_t count,
+                                 const klog_append_options *opts,
+                                 klog_append_result *out,
+                                 klog_error *err);
+
+/**
+ * Closes a table. Its memory is freed once its cursors are closed too.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O).
+ */
+klog_status klog_table_close(klog_table table);
+
+/**
+ * Handle of an iteration over a table.
  */
 typedef struct {
     /**
-     * The producer id.
+     * Opaque.
      */
-    int64_t producer_id;
-    /**
-     * Its first offset.
-     */
-    int64_t first_offset;
-    /**
-     * The offset of its marker.
-     */
-    int64_t last_offset;
-    /**
-     * The last stable offset when it ended: all transactions that began below had ended then.
-     */
-    int64_t last_stable_offset;
-} klog_aborted_txn;
+    uint64_t id;
+} klog_table_cursor;
 
 /**
- * Returns the aborted transactions that a read_committed reader of raw batches must skip: those that start below upto
- * and whose marker is at or above from, in index order. For the list that Kafka would send, pass the fetch offset and
- * the read result's aborted_upto. *needed is the number of transactions.
+ * Starts an iteration that returns one record for each key that the table has now. For a key that changes meanwhile it
+ * returns the old record or a newer one, or none if the key was deleted. It takes 24 bytes per key.
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf is required unless cap is 0; needed and err are
- * nullable.
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable; out is required, null on
+ * failure.
  */
 KLOG_NODISCARD
-klog_status klog_aborted_txns(klog_log log,
-                              int64_t from,
-                              int64_t upto,
-                              klog_aborted_txn *buf,
-                              size_t cap,
-                              size_t *needed,
-                              klog_error *err);
+klog_status klog_table_cursor_open(klog_table table,
+                                   klog_table_cursor *out,
+                                   klog_error *err);
 
 /**
- * Durably advances the log start offset to before_offset, like DeleteRecords, and writes the result to
- * *log_start_offset. Retention frees the space later. To delete all records, pass the result of klog_log_end_offset.
- * Returns KLOG_ERR_OFFSET_OUT_OF_RANGE if before_offset is negative or above the high watermark.
+ * Returns the next record as klog_table_get does, or KLOG_ERR_END after the last one. After any error except
+ * corruption, the next call returns the same key.
  *
- * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). log_start_offset and err are nullable.
+ * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, as klog_table_get, C3 (may block on disk
+ * I/O). buf may be null with cap 0; record, out and err are nullable.
  */
 KLOG_NODISCARD
-klog_status klog_delete_records(klog_log log,
-                                int64_t before_offset,
-                                int64_t *log_start_offset,
-                                klog_error *err);
+klog_status klog_table_cursor_next(klog_table_cursor cursor,
+                                   void *buf,
+                                   size_t cap,
+                                   klog_record *record,
+                                   klog_table_result *out,
+                                   klog_error *err);
+
+/**
+ * Ends an iteration.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O).
+ */
+klog_status klog_table_cursor_close(klog_table_cursor cursor);
+
+/* ==============================================================================================================
+ * 12. Atomic writes
+ * ============================================================================================================== */
+
+/**
+ * Handle of a write batch: the items of an atomic write.
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_write_batch;
+
+/**
+ * Opens an empty write batch: appends, commits and conditions that klog_write applies together. Each is an item, numbered
+ * from 0 in the order of the calls. A call that fails adds no item.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_open(klog_manager manager,
+                                  klog_write_batch *out,
+                                  klog_error *err);
+
+/**
+ * Adds an append of records to a log, as one record batch with the topic's compression.type. The records are copied, and
+ * klog_write validates them.
+ *
+ * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). records is required unless count is 0; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_append(klog_write_batch batch,
+                                    klog_log log,
+                                    const klog_record *records,
+                                    size_t count,
+                                    klog_error *err);
+
+/**
+ * Adds a commit of the next offset that a group will read from a log, as klog_group_commit stores it. That log may be in any
+ * directory of the manager. group_len may be KLOG_NTS.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). group is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_commit_offset(klog_write_batch batch,
+                                           klog_log log,
+                                           const char *group,
+                                           size_t group_len,
+                                           int64_t offset,
+                                           klog_error *err);
+
+/**
+ * Adds the condition that a log ends at offset before the write. Otherwise klog_write returns KLOG_ERR_LOG_END_MISMATCH, with
+ * the log end offset in err->offset.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_expect_end(klog_write_batch batch,
+                                        klog_log log,
+                                        int64_t offset,
+                                        klog_error *err);
+
+/**
+ * Adds the condition of klog_table_append_if: before the write, the latest record of key is at expected_offset in log, or the
+ * key is absent for KLOG_KEY_ABSENT. Otherwise klog_write returns KLOG_ERR_KEY_MISMATCH. The key is copied, and the batch keeps
+ * the table's memory until it is cleared.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). key is required unless key_len is 0; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_expect_key(klog_write_batch batch,
+                                        klog_table table,
+                                        klog_log log,
+                                        const void *key,
+                                        size_t key_len,
+                                        int64_t expected_offset,
+                                        klog_error *err);
+
+/**
+ * Applies all items of a batch or none, across errors, kills and power loss. They are durable when the call returns, and
+ * concurrent writes share one sync. The batch keeps its items until klog_write_batch_clear.
+ *
+ * The logs of all appends and conditions must be in one log directory, and so must __consumer_offsets if there is a commit;
+ * otherwise the call returns KLOG_ERR_INVALID_ARGUMENT. A write holds at most 64 MiB. failed_item receives the item that
+ * caused a failure, or -1. A failed call stores nothing, except that after KLOG_ERR_KAFKA_STORAGE_ERROR reopening the manager
+ * may complete the whole write.
+ *
+ * Thread class T1 (one thread at a time), cost class C3 (may block on disk I/O). failed_item and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write(klog_write_batch batch,
+                       int64_t *failed_item,
+                       klog_error *err);
+
+/**
+ * Returns the offsets that the last klog_write has assigned to an item. Returns KLOG_ERR_INVALID_ARGUMENT if that write has
+ * appended nothing for it.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). out is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_result(klog_write_batch batch,
+                                    size_t item,
+                                    klog_append_result *out,
+                                    klog_error *err);
+
+/**
+ * Removes all items, and keeps the memory for the next ones.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_clear(klog_write_batch batch,
+                                   klog_error *err);
+
+/**
+ * Closes a write batch. It writes nothing.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O).
+ */
+klog_status klog_write_batch_close(klog_write_batch batch);
+
+/* ==============================================================================================================
+ * 13. More configuration
+ * ============================================================================================================== */
+
+/**
+ * Sets a key. Returns KLOG_ERR_INVALID_CONFIG for an invalid value, or KLOG_ERR_UNKNOWN_CONFIG with the closest known
+ * key; the configuration is then unchanged. Lengths may be KLOG_NTS.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). key and value are required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_config_set(klog_config config,
+                            const char *key,
+                            size_t key_len,
+                            const char *value,
+                            size_t value_len,
+                            klog_error *err);
+
+/**
+ * Sets a topic override in a broker config. A null key of length 0 gives the topic an empty set of overrides, so that
+ * it is managed with the defaults. Either way it is a topic config, as for klog_log_open.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic is required, key and value unless key_len is
+ * 0; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_config_set_topic(klog_config config,
+                                  const char *topic_name,
+                                  size_t topic_len,
+                                  const char *key,
+                                  size_t key_len,
+                                  const char *value,
+                                  size_t value_len,
+                                  klog_error *err);
+
+/**
+ * Returns a key's value or default, or an empty string if it has neither. *needed is the size including the NUL; a
+ * smaller cap returns KLOG_ERR_BUFFER_TOO_SMALL.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). key is required; buf may be null with cap 0; needed
+ * and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_config_get(klog_config config,
+                            const char *key,
+                            size_t key_len,
+                            char *buf,
+                            size_t cap,
+                            size_t *needed,
+                            klog_error *err);
+
+/**
+ * Describes the key at index in labelled lines: `key: `, `scope: `, `type: `, `default: `, `range: ` (if any),
+ * `dynamic: `, further attributes, and `doc: `. Returns KLOG_ERR_END after the last key.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_config_describe(uint32_t index,
+                                 char *buf,
+                                 size_t cap,
+                                 size_t *needed,
+                                 klog_error *err);
+
+/**
+ * Atomically changes broker keys at run time. They apply to the manager, and to topics that do not override them.
+ * changes is a broker config that contains only the keys to change. If a log's cleanup policy loses compact, the call
+ * waits for its running compaction to stop.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. Returns
+ * KLOG_ERR_INVALID_CONFIG for an invalid value or a key that is not dynamic.
+ */
+KLOG_NODISCARD
+klog_status klog_manager_set_config(klog_manager manager,
+                                    klog_config changes,
+                                    klog_error *err);
+
+/**
+ * Sets and deletes single overrides of the log's topic and keeps the others, like Kafka's incremental alter. set is a
+ * topic config, possibly empty. delete_keys is a comma-separated list; a deleted key takes its inherited value.
+ * delete_keys_len may be KLOG_NTS. On KLOG_OK the changes are durable and apply to all partitions; on failure none is
+ * made. Returns KLOG_ERR_UNKNOWN_CONFIG for an unknown key, and KLOG_ERR_INVALID_CONFIG if the result is contradictory
+ * or the topic is in a broker's metadata.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). delete_keys is required unless its length is
+ * 0; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_log_alter_config(klog_log log,
+                                  klog_config set,
+                                  const char *delete_keys,
+                                  size_t delete_keys_len,
+                                  klog_error *err);
+
+/**
+ * Writes the log's effective configuration, one topic key a line: key TAB value TAB source TAB suspension LF.
+ * The source is DYNAMIC_TOPIC_CONFIG, INTERNAL_TOPIC_CONFIG, DYNAMIC_BROKER_CONFIG, DYNAMIC_DEFAULT_BROKER_CONFIG,
+ * STATIC_BROKER_CONFIG or DEFAULT_CONFIG. The suspension is "-", or says why background work does not apply a cleanup
+ * policy or a retention limit: not-stated, built-in, unmanaged, no-metadata, unreadable or tiered.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_log_describe_config(klog_log log,
+                                     char *buf,
+                                     size_t cap,
+                                     size_t *needed,
+                                     klog_error *err);
+
+/* ==============================================================================================================
+ * 14. Truncation, deletion and background work
+ * ============================================================================================================== */
 
 /**
  * Durably truncates the log, so that offset is the next one assigned. The high watermark, recovery point and log start
@@ -5110,56 +2925,17 @@ klog_status klog_truncate_fully(klog_log log,
                                 int64_t log_start_offset,
                                 klog_error *err);
 
-/* ==============================================================================================================
- * 21. Log: retention and compaction
- * ============================================================================================================== */
-
 /**
- * The result of a retention pass.
- */
-typedef struct {
-    /**
-     * In: sizeof(klog_retain_result).
-     */
-    uint32_t struct_size;
-    /**
-     * Reserved; must be 0.
-     */
-    uint32_t flags;
-    /**
-     * Segments deleted (in a dry run: that would be deleted).
-     */
-    uint64_t segments_deleted;
-    /**
-     * Their size in bytes.
-     */
-    uint64_t bytes_deleted;
-    /**
-     * The resulting log start offset; -1 for a pass over all logs.
-     */
-    int64_t log_start_offset;
-    /**
-     * Reserved; must be 0.
-     */
-    uint64_t reserved[4];
-} klog_retain_result;
-
-/**
- * Applies retention to one log or, with a null log (id 0), to all managed logs that are not compacted. Deletes the
- * oldest segments that are below the log start offset or exceed retention.bytes or retention.ms. Files are renamed
- * immediately and removed after file.delete.delay.ms; reads in progress continue. KLOG_DRY_RUN deletes nothing.
+ * Deletes a log. When the call returns, the name can be reused and the log's handles return
+ * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION; reads in progress continue. The files are removed by klog_tick after the
+ * default file.delete.delay.ms, or by the next manager that opens the directory.
  *
- * docs/reference/topic-configuration.md defines which logs are managed. Retention applies to a named log even if it is
- * unmanaged. Only stated limits apply.
- *
- * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
+ * Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). flags is 0; err is nullable.
  */
 KLOG_NODISCARD
-klog_status klog_retain(klog_manager manager,
-                        klog_log only,
-                        uint32_t flags,
-                        klog_retain_result *out,
-                        klog_error *err);
+klog_status klog_log_delete(klog_log log,
+                            uint32_t flags,
+                            klog_error *err);
 
 /**
  * The result of klog_tick.
@@ -5204,16 +2980,6 @@ klog_status klog_tick(klog_manager manager,
                       int64_t now_ms,
                       int64_t budget_us,
                       klog_tick_result *out,
-                      klog_error *err);
-
-/**
- * Starts a new segment at the log end and writes its base offset to *new_base_offset.
- *
- * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). new_base_offset and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_roll(klog_log log,
-                      int64_t *new_base_offset,
                       klog_error *err);
 
 /**
@@ -5326,20 +3092,8 @@ klog_status klog_clean_await(klog_log log,
  */
 #define KLOG_CLEAN_PHASE_SWAP 3
 
-/**
- * Deletes a log. When the call returns, the name can be reused and the log's handles return
- * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION; reads in progress continue. The files are removed by klog_tick after the
- * default file.delete.delay.ms, or by the next manager that opens the directory.
- *
- * Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). flags is 0; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_log_delete(klog_log log,
-                            uint32_t flags,
-                            klog_error *err);
-
 /* ==============================================================================================================
- * 22. Log: directories and moves
+ * 15. Directories
  * ============================================================================================================== */
 
 /**
@@ -5464,23 +3218,6 @@ klog_status klog_manager_dir_info(klog_manager manager,
                                   klog_error *err);
 
 /**
- * Writes the id of the directory at index to the 16 bytes at id: the directory.id of its meta.properties. They are all
- * zero if it has none (klog_meta_create assigns one), or if that file could not be read. Returns KLOG_ERR_END after the
- * last directory.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). id is required; err is nullable.
- *
- * # Safety
- *
- * id must be valid for writing 16 bytes, and err null or valid for writing.
- */
-KLOG_NODISCARD
-klog_status klog_manager_dir_id(klog_manager manager,
-                                uint32_t index,
-                                uint8_t *id,
-                                klog_error *err);
-
-/**
  * The progress of loading a log directory.
  */
 typedef struct {
@@ -5548,42 +3285,69 @@ klog_status klog_flush_all(klog_manager manager,
                            klog_error *err);
 
 /**
- * Writes the checkpoint files of all directories. Takes KLOG_CHECKPOINT_ bits; the files are always written together.
+ * A segment of a log: an entry of klog_segments.
+ */
+typedef struct {
+    /**
+     * No record of the segment has a lower offset. In the first segment, it may be below the log start offset.
+     */
+    int64_t base_offset;
+    /**
+     * The base offset of the next segment or, for the active segment, the log end offset.
+     */
+    int64_t end_offset;
+    /**
+     * The size of its batches. A preallocated file is longer.
+     */
+    uint64_t bytes;
+    /**
+     * The largest timestamp of its records, or -1 if they have none.
+     */
+    int64_t max_timestamp_ms;
+    /**
+     * Its .log file. The text ends with a NUL, and is stored in the caller's buffer.
+     */
+    const char *path;
+    /**
+     * Bytes of path, without the NUL.
+     */
+    uint64_t path_len;
+    /**
+     * 1 for the segment that receives the appends, which is the last; otherwise 0.
+     */
+    uint32_t is_active;
+    /**
+     * Reserved; 0.
+     */
+    uint32_t reserved0;
+    /**
+     * Reserved; 0.
+     */
+    uint64_t reserved[2];
+} klog_segment;
+
+/**
+ * Lists the log's segments as of one moment, by ascending offset. buf receives *count entries, followed by their paths,
+ * so cap and *needed are in bytes. If cap is less than *needed, returns KLOG_ERR_BUFFER_TOO_SMALL. The log may roll
+ * before the next call, so repeat until the list fits.
  *
- * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
+ * Retention, compaction, a truncation or a move may change the files afterwards. klog_clean_pause prevents the first
+ * two, and klog_flush makes the files durable.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O), and waits for the log's append lock. buf may be null
+ * with cap 0; count is required; needed and err are nullable.
+ *
+ * # Safety
+ *
+ * Each pointer that is not null must be valid for writing; buf for cap bytes.
  */
 KLOG_NODISCARD
-klog_status klog_checkpoint(klog_manager manager,
-                            uint32_t which,
-                            klog_error *err);
-
-/**
- * klog_checkpoint: recovery points.
- */
-#define KLOG_CHECKPOINT_RECOVERY_POINT 1
-
-/**
- * klog_checkpoint: log start offsets.
- */
-#define KLOG_CHECKPOINT_LOG_START 2
-
-/**
- * Writes a directory's meta.properties (version 1), so that a broker of that cluster accepts it. The library never
- * writes this file otherwise. dir is the index used by klog_manager_dir_info. directory_id has 16 bytes, or is null
- * for a random id. A matching file is left unchanged.
- *
- * Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). cluster_id is required;
- * directory_id and err are nullable. Returns KLOG_ERR_INVALID_ARGUMENT if the existing file differs, or another
- * directory belongs to a different cluster or node.
- */
-KLOG_NODISCARD
-klog_status klog_meta_create(klog_manager manager,
-                             uint32_t dir,
-                             const char *cluster_id,
-                             size_t cluster_id_len,
-                             int32_t node_id,
-                             const uint8_t *directory_id,
-                             klog_error *err);
+klog_status klog_segments(klog_log log,
+                          klog_segment *buf,
+                          size_t cap,
+                          size_t *count,
+                          size_t *needed,
+                          klog_error *err);
 
 /**
  * Retries loading a log that failed at startup, with recovery. Call it after fixing the cause or resolving a duplicate
@@ -5620,38 +3384,8 @@ klog_status klog_log_move(klog_log log,
                           klog_cancel cancel,
                           klog_error *err);
 
-/**
- * Promotes the future log of an unfinished move, when the source directory is lost or not part of this manager. The
- * promoted log may lack the most recent records.
- *
- * Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). topic is required; err is
- * nullable. Returns KLOG_ERR_INVALID_ARGUMENT if there is no future log, or the original still exists.
- */
-KLOG_NODISCARD
-klog_status klog_log_promote(klog_manager manager,
-                             const char *topic_name,
-                             size_t topic_len,
-                             int32_t partition,
-                             klog_error *err);
-
-/**
- * Resolves a partition that exists in several directories by deleting the copy in the given one, as klog_log_delete
- * would. When one copy is left, load it with klog_log_retry.
- *
- * Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). topic is required; err is
- * nullable. Returns KLOG_ERR_INVALID_ARGUMENT if the partition is not duplicated, is not in this directory, or this is
- * its last copy.
- */
-KLOG_NODISCARD
-klog_status klog_manager_resolve(klog_manager manager,
-                                 const char *topic_name,
-                                 size_t topic_len,
-                                 int32_t partition,
-                                 uint32_t drop_dir,
-                                 klog_error *err);
-
 /* ==============================================================================================================
- * 23. Log: verification and backup
+ * 16. Verification and backup
  * ============================================================================================================== */
 
 /**
@@ -5795,7 +3529,7 @@ klog_status klog_job_report(klog_job job,
 klog_status klog_job_close(klog_job job);
 
 /* ==============================================================================================================
- * 24. Log: metrics and events
+ * 17. Metrics and events
  * ============================================================================================================== */
 
 /**
@@ -6045,164 +3779,7 @@ klog_status klog_events_close(klog_events events);
 #define KLOG_EVENT_TASK_FAILED 16384
 
 /* ==============================================================================================================
- * 25. Encoding and decoding batches
- * ============================================================================================================== */
-
-/**
- * Decodes as many complete batches, of any magic, as fit in cap records and buf_cap bytes. Records point into batches,
- * or into buf for decompressed data and header arrays. out->records is the number of records, and out->bytes the input
- * consumed. Returns KLOG_ERR_END, and still writes out, if no complete batch is left. A trailing partial batch (see
- * KLOG_READ_SLICE) is ignored.
- *
- * Control records are skipped unless flags has KLOG_READ_CONTROL, so out->records may be 0. If the first batch does
- * not fit, returns KLOG_ERR_BUFFER_TOO_SMALL with the required cap in out->records and buf_cap in out->bytes_needed.
- * Checksums are verified. Decoding stops before a corrupt batch; if it is the first, the call returns
- * KLOG_ERR_CORRUPT_MESSAGE, KLOG_ERR_INVALID_RECORD or KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE with err->position.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). batches, records and buf are required unless their size is 0;
- * out is required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_decode(const void *batches,
-                        size_t len,
-                        uint32_t flags,
-                        klog_record *records,
-                        size_t cap,
-                        void *buf,
-                        size_t buf_cap,
-                        klog_read_result *out,
-                        klog_error *err);
-
-/**
- * Like klog_decode, but writes a packed buffer of at most cap bytes, whose header holds its length. out->bytes is the
- * input consumed. flags may include KLOG_READ_BATCH_INFO.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). batches is required unless len is 0; buf and out are
- * required; err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_decode_packed(const void *batches,
-                               size_t len,
-                               uint32_t flags,
-                               void *buf,
-                               size_t cap,
-                               klog_read_result *out,
-                               klog_error *err);
-
-/**
- * Encodes records as one magic 2 batch that starts at base_offset, for a follower append or for the network. These
- * options apply: compression (KLOG_COMPRESSION_CONFIG means none) and its level, the producer fields,
- * KLOG_APPEND_TRANSACTIONAL, and the leader epoch (default: -1, as a producer sends it). The others must be 0. Records
- * without a timestamp get the system time.
- *
- * Writes the batch size to *needed (0 for no records), and returns KLOG_ERR_BUFFER_TOO_SMALL if cap is smaller.
- * KLOG_ERR_TOO_LARGE, KLOG_ERR_INVALID_TIMESTAMP and KLOG_ERR_INVALID_ARGUMENT set err->record_index.
- *
- * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). records is required unless count is 0; buf may be null with
- * cap 0; opts, needed and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_encode(const klog_record *records,
-                        size_t count,
-                        const klog_append_options *opts,
-                        int64_t base_offset,
-                        void *buf,
-                        size_t cap,
-                        size_t *needed,
-                        klog_error *err);
-
-/**
- * Like klog_encode, but takes a packed buffer of len bytes.
- *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). packed is required; buf may be null with cap 0; opts, needed
- * and err are nullable.
- */
-KLOG_NODISCARD
-klog_status klog_encode_packed(const void *packed,
-                               size_t len,
-                               const klog_append_options *opts,
-                               int64_t base_offset,
-                               void *buf,
-                               size_t cap,
-                               size_t *needed,
-                               klog_error *err);
-
-/* ==============================================================================================================
- * 26. Versions
- * ============================================================================================================== */
-
-/**
- * Returns the version of the loaded library: (MAJOR << 16) | (MINOR << 8) | PATCH.
- *
- * Thread class T3 (async-signal-safe), cost class C0 (lock-free).
- */
-uint32_t klog_version_number(void);
-
-/**
- * Returns the version of the loaded library as a static string.
- *
- * Thread class T3 (async-signal-safe), cost class C0 (lock-free).
- */
-const char *klog_version_string(void);
-
-/**
- * Returns the KLOG_FEATURE_ bits of this build.
- *
- * Thread class T3 (async-signal-safe), cost class C0 (lock-free).
- */
-uint64_t klog_features(void);
-
-/**
- * klog_features: gzip is built in.
- */
-#define KLOG_FEATURE_GZIP 1
-
-/**
- * klog_features: snappy is built in.
- */
-#define KLOG_FEATURE_SNAPPY 2
-
-/**
- * klog_features: lz4 is built in.
- */
-#define KLOG_FEATURE_LZ4 4
-
-/**
- * klog_features: zstd is built in.
- */
-#define KLOG_FEATURE_ZSTD 8
-
-/**
- * klog_features: views, klog.read.mmap and klog.append.mmap can map segments into memory.
- */
-#define KLOG_FEATURE_MMAP 16
-
-/**
- * Checks that the library supports the caller's header: call `klog_abi_check(KLOG_ABI, KLOG_LAYOUT_HASH, &err)` first.
- * The library accepts its own header and that of every earlier release with the same KLOG_ABI. Any other returns
- * KLOG_ERR_ABI.
- *
- * Thread class T0 (thread-safe), cost class C0 (lock-free). err is nullable.
- */
-KLOG_NODISCARD
-klog_status klog_abi_check(uint32_t abi,
-                           uint64_t layout_hash_of_header,
-                           klog_error *err);
-
-/**
- * The ABI version. A header and a library with different ABI versions are incompatible.
- */
-#define KLOG_ABI 0
-
-/**
- * Identifies the struct layouts and constants of this header, for klog_abi_check.
- */
-#define KLOG_LAYOUT_HASH 3569260965609634521
-
-/* ==============================================================================================================
- * 27. Statuses and error flags
+ * 18. Statuses and versions
  * ============================================================================================================== */
 
 /**
@@ -6597,8 +4174,820 @@ const char *klog_kafka_error_name(int32_t kafka_code);
  */
 #define KLOG_ERRF_LOG_TRUNCATED 64
 
+/**
+ * Returns the version of the loaded library: (MAJOR << 16) | (MINOR << 8) | PATCH.
+ *
+ * Thread class T3 (async-signal-safe), cost class C0 (lock-free).
+ */
+uint32_t klog_version_number(void);
+
+/**
+ * Returns the version of the loaded library as a static string.
+ *
+ * Thread class T3 (async-signal-safe), cost class C0 (lock-free).
+ */
+const char *klog_version_string(void);
+
+/**
+ * Returns the KLOG_FEATURE_ bits of this build.
+ *
+ * Thread class T3 (async-signal-safe), cost class C0 (lock-free).
+ */
+uint64_t klog_features(void);
+
+/**
+ * klog_features: gzip is built in.
+ */
+#define KLOG_FEATURE_GZIP 1
+
+/**
+ * klog_features: snappy is built in.
+ */
+#define KLOG_FEATURE_SNAPPY 2
+
+/**
+ * klog_features: lz4 is built in.
+ */
+#define KLOG_FEATURE_LZ4 4
+
+/**
+ * klog_features: zstd is built in.
+ */
+#define KLOG_FEATURE_ZSTD 8
+
+/**
+ * klog_features: views, klog.read.mmap and klog.append.mmap can map segments into memory.
+ */
+#define KLOG_FEATURE_MMAP 16
+
+/**
+ * Checks that the library supports the caller's header: call `klog_abi_check(KLOG_ABI, KLOG_LAYOUT_HASH, &err)` first.
+ * The library accepts its own header and that of every earlier release with the same KLOG_ABI. Any other returns
+ * KLOG_ERR_ABI.
+ *
+ * Thread class T0 (thread-safe), cost class C0 (lock-free). err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_abi_check(uint32_t abi,
+                           uint64_t layout_hash_of_header,
+                           klog_error *err);
+
+/**
+ * The ABI version. A header and a library with different ABI versions are incompatible.
+ */
+#define KLOG_ABI 0
+
+/**
+ * Identifies the struct layouts and constants of this header, for klog_abi_check.
+ */
+#define KLOG_LAYOUT_HASH 3569260965609634521
+
+/* ==============================================================================================================
+ * 19. For a binding: packed records
+ * ============================================================================================================== */
+
+/**
+ * Like klog_append, but takes a packed buffer of len bytes (see docs/reference/format.md). A malformed buffer returns
+ * KLOG_ERR_INVALID_ARGUMENT with err->record_index and err->position, and nothing is appended.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). packed is required; opts, out and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_append_packed(klog_log log,
+                               const void *packed,
+                               size_t len,
+                               const klog_append_options *opts,
+                               klog_append_result *out,
+                               klog_error *err);
+
+/**
+ * Like klog_append_packed, but takes count packed buffers that follow each other, and appends each as a batch of its own.
+ * They share one write and one sync, so a binding can combine the appends of many callers. A failed call appends none.
+ * results receives one result for each.
+ *
+ * A count of 0, a buffer without records, a producer, another origin than the client, KLOG_APPEND_NONBLOCK,
+ * KLOG_APPEND_IF_LOG_END and record_errors return KLOG_ERR_INVALID_ARGUMENT.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). packed and results are required; opts and err are nullable. Each element of results must have been
+ * initialised with KLOG_INIT.
+ */
+KLOG_NODISCARD
+klog_status klog_append_each_packed(klog_log log,
+                                    const void *packed,
+                                    size_t len,
+                                    const klog_append_options *opts,
+                                    klog_append_result *results,
+                                    size_t count,
+                                    klog_error *err);
+
+/**
+ * One append of klog_append_many_packed. log, packed and len are inputs; the other fields are outputs.
+ */
+typedef struct {
+    /**
+     * Where to append.
+     */
+    klog_log log;
+    /**
+     * A packed buffer with the records of one batch.
+     */
+    const void *packed;
+    /**
+     * Length of packed in bytes.
+     */
+    uint64_t len;
+    /**
+     * Out: first offset assigned, -1 if nothing was appended.
+     */
+    int64_t first_offset;
+    /**
+     * Out: last offset assigned, -1 if nothing was appended.
+     */
+    int64_t last_offset;
+    /**
+     * Out: the append time if the topic uses LogAppendTime, otherwise -1.
+     */
+    int64_t log_append_time_ms;
+    /**
+     * Out: the status of this append.
+     */
+    klog_status status;
+    /**
+     * Out: Kafka's error code, or 0.
+     */
+    int32_t kafka_code;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved;
+} klog_packed_item;
+
+/**
+ * Like klog_append_many, but each item is a packed buffer.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). items is required unless count is 0; opts and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_append_many_packed(klog_manager manager,
+                                    klog_packed_item *items,
+                                    size_t count,
+                                    const klog_append_options *opts,
+                                    klog_error *err);
+
+/**
+ * Like klog_appender_add, but takes a packed buffer of len bytes (see docs/reference/format.md).
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). packed is required; ticket and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_appender_add_packed(klog_appender appender,
+                                     const void *packed,
+                                     size_t len,
+                                     int64_t timeout_ms,
+                                     uint64_t *ticket,
+                                     klog_error *err);
+
+/**
+ * Like klog_write_batch_append, but takes a packed buffer.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). packed is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_append_packed(klog_write_batch batch,
+                                           klog_log log,
+                                           const void *packed,
+                                           size_t len,
+                                           klog_error *err);
+
+/**
+ * Like klog_table_append_if, but takes a packed buffer of len bytes, as klog_append_packed does.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, as klog_table_get and klog_append, C3 (may block on
+ * disk I/O). key is required unless key_len is 0; packed is required; opts, out and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_table_append_if_packed(klog_table table,
+                                        klog_log log,
+                                        const void *key,
+                                        size_t key_len,
+                                        int64_t expected_offset,
+                                        const void *packed,
+                                        size_t len,
+                                        const klog_append_options *opts,
+                                        klog_append_result *out,
+                                        klog_error *err);
+
+/**
+ * Like klog_cursor_next, but writes a packed buffer of at most cap bytes. out->bytes is the size written. out->records
+ * does not count the batch entries of KLOG_READ_BATCH_INFO. If the first record does not fit, returns
+ * KLOG_ERR_BUFFER_TOO_SMALL and sets out->bytes_needed. The contents of buf are unspecified beyond out->bytes.
+ *
+ * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). buf and
+ * out are required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_cursor_next_packed(klog_cursor cursor,
+                                    void *buf,
+                                    size_t cap,
+                                    klog_read_result *out,
+                                    klog_error *err);
+
+/**
+ * Like klog_topic_cursor_next, but writes the records as a packed buffer of at most size bytes. If the first record does
+ * not fit, returns KLOG_ERR_BUFFER_TOO_SMALL, and err->position is the size that it needs.
+ *
+ * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). buf,
+ * partitions and count are required; cancel and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_topic_cursor_next_packed(klog_topic_cursor cursor,
+                                          void *buf,
+                                          size_t size,
+                                          int32_t *partitions,
+                                          size_t cap,
+                                          size_t *count,
+                                          int64_t timeout_ms,
+                                          klog_cancel cancel,
+                                          klog_error *err);
+
+/**
+ * Like klog_decode, but writes a packed buffer of at most cap bytes, whose header holds its length. out->bytes is the
+ * input consumed. flags may include KLOG_READ_BATCH_INFO.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). batches is required unless len is 0; buf and out are
+ * required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_decode_packed(const void *batches,
+                               size_t len,
+                               uint32_t flags,
+                               void *buf,
+                               size_t cap,
+                               klog_read_result *out,
+                               klog_error *err);
+
+/**
+ * Like klog_encode, but takes a packed buffer of len bytes.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). packed is required; buf may be null with cap 0; opts, needed
+ * and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_encode_packed(const void *packed,
+                               size_t len,
+                               const klog_append_options *opts,
+                               int64_t base_offset,
+                               void *buf,
+                               size_t cap,
+                               size_t *needed,
+                               klog_error *err);
+
+/* ==============================================================================================================
+ * 20. For a broker: encoded batches
+ * ============================================================================================================== */
+
+/**
+ * Appends encoded record batches. The input is not modified. If it ends inside a batch, the call appends nothing and
+ * returns KLOG_ERR_CORRUPT_MESSAGE. KLOG_ORIGIN_REPLICATION ignores such a batch instead. If there is nothing to
+ * append, the call returns KLOG_OK with the offsets -1.
+ *
+ * With KLOG_ORIGIN_CLIENT, pass one batch as a producer sends it, or messages of magic 0 or 1, which are converted to
+ * one batch. Every record is validated, and offsets and the leader epoch are assigned. The topic's timestamp type and
+ * codec apply. A duplicate of one of the producer's last five batches returns KLOG_OK with the original offsets.
+ *
+ * With KLOG_ORIGIN_REPLICATION, pass any number of batches; they keep their offsets and epochs. With
+ * KLOG_APPEND_HAS_EPOCH, batches with an epoch above opts->leader_epoch are skipped. A follower is not fenced: a
+ * batch of an older epoch removes the log's later epochs.
+ *
+ * With KLOG_ORIGIN_RAFT_LEADER, the batches keep their offsets too, and each must have the epoch of the append
+ * (default: the log's latest, or 0). An older epoch returns KLOG_ERR_FENCED_LEADER_EPOCH, as for a client.
+ *
+ * Errors: those of klog_append, KLOG_ERR_CORRUPT_MESSAGE, KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE and
+ * KLOG_ERR_TRANSACTION_COORDINATOR_FENCED; for a follower also KLOG_ERR_UNEXPECTED_APPEND_OFFSET and
+ * KLOG_ERR_OFFSETS_OUT_OF_ORDER.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). batches is required unless len is 0; opts, out and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_append_batches(klog_log log,
+                                const void *batches,
+                                size_t len,
+                                const klog_append_options *opts,
+                                klog_append_result *out,
+                                klog_error *err);
+
+/**
+ * Append origin: a client; offsets are assigned.
+ */
+#define KLOG_ORIGIN_CLIENT 0
+
+/**
+ * Append origin: a follower; offsets are kept.
+ */
+#define KLOG_ORIGIN_REPLICATION 1
+
+/**
+ * Append origin: a transaction or group coordinator.
+ */
+#define KLOG_ORIGIN_COORDINATOR 2
+
+/**
+ * Append origin: the leader of a Raft log.
+ */
+#define KLOG_ORIGIN_RAFT_LEADER 3
+
+/**
+ * The data of a view, both as memory and as a file region.
+ */
+typedef struct {
+    /**
+     * In: sizeof(klog_view_info).
+     */
+    uint32_t struct_size;
+    /**
+     * KLOG_READF_ bits.
+     */
+    uint32_t flags;
+    /**
+     * The batches: read-only, valid until klog_view_close. Null if there are none.
+     */
+    const void *data;
+    /**
+     * Length of data in bytes.
+     */
+    uint64_t len;
+    /**
+     * Base offset of the first batch, which may be below the requested offset. The requested offset if there is no
+     * complete batch.
+     */
+    int64_t first_offset;
+    /**
+     * The offset at which to continue reading.
+     */
+    int64_t next_offset;
+    /**
+     * Base offset of the segment, or -1 if there was nothing to read.
+     */
+    int64_t segment_base_offset;
+    /**
+     * Where the bytes begin in the segment file, for sendfile.
+     */
+    uint64_t position;
+    /**
+     * Descriptor of the segment file, or -1 if the view is empty. The view owns it: do not close it or write to it.
+     * It has its own file position, unless the process can no longer open the file.
+     */
+    int32_t fd;
+    /**
+     * Reserved; must be 0.
+     */
+    uint32_t reserved0;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved[3];
+} klog_view_info;
+
+/**
+ * Handle of a view: zero-copy access to stored batches.
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_view;
+
+/**
+ * Opens a zero-copy view of the batches that klog_read would return, up to max_bytes (0: the end of the segment). info
+ * describes them as memory, and as a file region for sendfile. Both stay valid until klog_view_close, even if the log
+ * is truncated, compacted or deleted, or the manager is closed. At the end of the log the view has len 0 and must
+ * still be closed.
+ *
+ * To end before a batch whose length or offsets are corrupt, the call reads every batch header. KLOG_READ_UNCHECKED
+ * saves that time.
+ *
+ * The memory is a read-only mapping, so an I/O error raises SIGBUS. With KLOG_OPEN_NO_MMAP, or where mapping is
+ * unsupported, it is a copy. Checksums are not verified; klog_decode does that. With KLOG_ISOLATION_TXN_COMMITTED,
+ * call klog_aborted_txns from start_offset to info->next_offset. Each view holds a file descriptor.
+ *
+ * With a nonzero opts->timeout_ms, waits like klog_read and can return KLOG_ERR_TIMED_OUT, KLOG_ERR_CANCELLED,
+ * KLOG_ERR_CLOSED or KLOG_ERR_DIR_OFFLINE.
+ *
+ * Other errors: KLOG_ERR_OFFSET_OUT_OF_RANGE, KLOG_ERR_NO_FILES, KLOG_ERR_NO_MEMORY.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with opts->timeout_ms, C4 (may wait). opts and err
+ * are nullable; out, null on failure, and info are required.
+ */
+KLOG_NODISCARD
+klog_status klog_view_open(klog_log log,
+                           int64_t start_offset,
+                           const klog_read_options *opts,
+                           klog_view *out,
+                           klog_view_info *info,
+                           klog_error *err);
+
+/**
+ * Releases a view's memory and descriptor. It may be called after the log is deleted or the manager is closed.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O) or, if it frees the last reference to a deleted segment, C3
+ * (may block on disk I/O).
+ */
+klog_status klog_view_close(klog_view view);
+
+/**
+ * Decodes as many complete batches, of any magic, as fit in cap records and buf_cap bytes. Records point into batches,
+ * or into buf for decompressed data and header arrays. out->records is the number of records, and out->bytes the input
+ * consumed. Returns KLOG_ERR_END, and still writes out, if no complete batch is left. A trailing partial batch (see
+ * KLOG_READ_SLICE) is ignored.
+ *
+ * Control records are skipped unless flags has KLOG_READ_CONTROL, so out->records may be 0. If the first batch does
+ * not fit, returns KLOG_ERR_BUFFER_TOO_SMALL with the required cap in out->records and buf_cap in out->bytes_needed.
+ * Checksums are verified. Decoding stops before a corrupt batch; if it is the first, the call returns
+ * KLOG_ERR_CORRUPT_MESSAGE, KLOG_ERR_INVALID_RECORD or KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE with err->position.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). batches, records and buf are required unless their size is 0;
+ * out is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_decode(const void *batches,
+                        size_t len,
+                        uint32_t flags,
+                        klog_record *records,
+                        size_t cap,
+                        void *buf,
+                        size_t buf_cap,
+                        klog_read_result *out,
+                        klog_error *err);
+
+/**
+ * Encodes records as one magic 2 batch that starts at base_offset, for a follower append or for the network. These
+ * options apply: compression (KLOG_COMPRESSION_CONFIG means none) and its level, the producer fields,
+ * KLOG_APPEND_TRANSACTIONAL, and the leader epoch (default: -1, as a producer sends it). The others must be 0. Records
+ * without a timestamp get the system time.
+ *
+ * Writes the batch size to *needed (0 for no records), and returns KLOG_ERR_BUFFER_TOO_SMALL if cap is smaller.
+ * KLOG_ERR_TOO_LARGE, KLOG_ERR_INVALID_TIMESTAMP and KLOG_ERR_INVALID_ARGUMENT set err->record_index.
+ *
+ * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). records is required unless count is 0; buf may be null with
+ * cap 0; opts, needed and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_encode(const klog_record *records,
+                        size_t count,
+                        const klog_append_options *opts,
+                        int64_t base_offset,
+                        void *buf,
+                        size_t cap,
+                        size_t *needed,
+                        klog_error *err);
+
+/* ==============================================================================================================
+ * 21. For a broker: producers, replication and directory ids
+ * ============================================================================================================== */
+
+/**
+ * Appends the marker that ends a producer's transaction: commit is 1 to commit, 0 to abort. Returns
+ * KLOG_ERR_INVALID_PRODUCER_EPOCH for an outdated producer epoch, and KLOG_ERR_TRANSACTION_COORDINATOR_FENCED for a
+ * coordinator epoch below that of the producer's last marker.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). out and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_append_marker(klog_log log,
+                               int64_t producer_id,
+                               int32_t producer_epoch,
+                               uint32_t commit,
+                               int32_t coordinator_epoch,
+                               klog_append_result *out,
+                               klog_error *err);
+
+/**
+ * Like klog_append_marker, with options: the leader epoch, KLOG_APPEND_TXN_V2 for transaction version 2, the durability
+ * and the expected log end. Options that do not apply to a marker, such as a producer or a codec, return
+ * KLOG_ERR_INVALID_ARGUMENT.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). opts, out and err are nullable.
+ *
+ * # Safety
+ *
+ * opts must be null or valid for reading, and out and err null or valid for writing.
+ */
+KLOG_NODISCARD
+klog_status klog_append_marker_with(klog_log log,
+                                    int64_t producer_id,
+                                    int32_t producer_epoch,
+                                    uint32_t commit,
+                                    int32_t coordinator_epoch,
+                                    const klog_append_options *opts,
+                                    klog_append_result *out,
+                                    klog_error *err);
+
+/**
+ * The state of a producer in one log, as in Kafka's DescribeProducers.
+ */
+typedef struct {
+    /**
+     * In: sizeof(klog_producer_state).
+     */
+    uint32_t struct_size;
+    /**
+     * Its current epoch.
+     */
+    int32_t producer_epoch;
+    /**
+     * The last sequence number of its last batch, or -1 if it has none in this epoch.
+     */
+    int32_t last_sequence;
+    /**
+     * The coordinator epoch of its last transaction marker, or -1 if it has none.
+     */
+    int32_t coordinator_epoch;
+    /**
+     * The last offset of its last batch, or -1 if it has none in this epoch.
+     */
+    int64_t last_offset;
+    /**
+     * The time of its last append, by which it expires. It is the timestamp of its last batch or marker during a
+     * transaction, in a broker's partition, and with klog.defaults=kafka.
+     */
+    int64_t last_timestamp_ms;
+    /**
+     * The first offset of its open transaction, or -1 if it has none.
+     */
+    int64_t txn_first_offset;
+    /**
+     * Reserved; 0.
+     */
+    uint64_t reserved[3];
+} klog_producer_state;
+
+/**
+ * Returns the state of one producer, with its open transaction. Returns KLOG_ERR_END if the log does not know the
+ * producer, or its id has expired.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out is required; err is
+ * nullable.
+ *
+ * # Safety
+ *
+ * Each pointer that is not null must be valid for writing.
+ */
+KLOG_NODISCARD
+klog_status klog_producer_get(klog_log log,
+                              int64_t producer_id,
+                              klog_producer_state *out,
+                              klog_error *err);
+
+/**
+ * Lists the log's producers by ascending id, each with its most recent batches:
+ *
+ * producer ID epoch=E last_seq=S last_offset=O offset_delta=D ts=T coordinator_epoch=C txn_first=F
+ *
+ * pbatch ID seq=A..B offset=A..B ts=T
+ *
+ * txn_first is the first offset of an open transaction, or "-". *needed is the length with its NUL.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. buf may be null with cap
+ * 0; needed and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_producers(klog_log log,
+                           char *buf,
+                           size_t cap,
+                           size_t *needed,
+                           klog_error *err);
+
+/**
+ * A transaction that was aborted.
+ */
+typedef struct {
+    /**
+     * The producer id.
+     */
+    int64_t producer_id;
+    /**
+     * Its first offset.
+     */
+    int64_t first_offset;
+    /**
+     * The offset of its marker.
+     */
+    int64_t last_offset;
+    /**
+     * The last stable offset when it ended: all transactions that began below had ended then.
+     */
+    int64_t last_stable_offset;
+} klog_aborted_txn;
+
+/**
+ * Returns the aborted transactions that a read_committed reader of raw batches must skip: those that start below upto
+ * and whose marker is at or above from, in index order. For the list that Kafka would send, pass the fetch offset and
+ * the read result's aborted_upto. *needed is the number of transactions.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf is required unless cap is 0; needed and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_aborted_txns(klog_log log,
+                              int64_t from,
+                              int64_t upto,
+                              klog_aborted_txn *buf,
+                              size_t cap,
+                              size_t *needed,
+                              klog_error *err);
+
+/**
+ * Where a leader epoch ends.
+ */
+typedef struct {
+    /**
+     * In: sizeof(klog_epoch_offset).
+     */
+    uint32_t struct_size;
+    /**
+     * The log's highest epoch at or below the requested one; -1 if the epoch is unknown.
+     */
+    int32_t leader_epoch;
+    /**
+     * The offset after that epoch's last record; -1 if the epoch is unknown.
+     */
+    int64_t end_offset;
+} klog_epoch_offset;
+
+/**
+ * Returns the end of a leader epoch, like OffsetsForLeaderEpoch: the log's highest epoch at or below the given one,
+ * and the offset after its last record. Both are -1 if the epoch is unknown.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out is required; err is
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_offset_for_epoch(klog_log log,
+                                  int32_t epoch,
+                                  klog_epoch_offset *out,
+                                  klog_error *err);
+
+/**
+ * Records that a leader epoch starts at an offset, and removes the entries that conflict with it. As in Kafka, a restart
+ * forgets an epoch without records, so store an election elsewhere, or append a record in the new epoch and flush it.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_epoch_assign(klog_log log,
+                              int32_t epoch,
+                              int64_t start_offset,
+                              klog_error *err);
+
+/**
+ * Sets the high watermark, which may move backwards. hw is clamped to the valid range, and the result is written to
+ * *out. Returns KLOG_ERR_INVALID_ARGUMENT unless KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT is in effect,
+ * or the log has stored that choice.
+ *
+ * The value is stored by a close, by klog_checkpoint, and by background work every
+ * replica.high.watermark.checkpoint.interval.ms. After a crash the log has the last stored value.
+ *
+ * If hw is inside a batch, cursors return the records below it, and raw reads stop before that batch.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_high_watermark_set(klog_log log,
+                                    int64_t hw,
+                                    int64_t *out,
+                                    klog_error *err);
+
+/**
+ * Like klog_high_watermark_set, but never lowers the high watermark, even if several threads call it at once. A leader
+ * uses it when its followers report their progress. The resulting high watermark is written to *out. As in Kafka, an hw
+ * beyond the log end offset returns KLOG_ERR_INVALID_ARGUMENT.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out and err are
+ * nullable.
+ *
+ * # Safety
+ *
+ * Each pointer that is not null must be valid for writing.
+ */
+KLOG_NODISCARD
+klog_status klog_high_watermark_raise(klog_log log,
+                                      int64_t hw,
+                                      int64_t *out,
+                                      klog_error *err);
+
+/**
+ * Ends a log's time as a replica: durably clears the mark that KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT has
+ * stored, and makes the high watermark follow the log end offset. All its records are committed from then on.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
+ *
+ * # Safety
+ *
+ * Each pointer that is not null must be valid for writing.
+ */
+KLOG_NODISCARD
+klog_status klog_high_watermark_release(klog_log log,
+                                        klog_error *err);
+
+/**
+ * Writes the checkpoint files of all directories. Takes KLOG_CHECKPOINT_ bits; the files are always written together.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_checkpoint(klog_manager manager,
+                            uint32_t which,
+                            klog_error *err);
+
+/**
+ * klog_checkpoint: recovery points.
+ */
+#define KLOG_CHECKPOINT_RECOVERY_POINT 1
+
+/**
+ * klog_checkpoint: log start offsets.
+ */
+#define KLOG_CHECKPOINT_LOG_START 2
+
+/**
+ * Writes a directory's meta.properties (version 1), so that a broker of that cluster accepts it. The library never
+ * writes this file otherwise. dir is the index used by klog_manager_dir_info. directory_id has 16 bytes, or is null
+ * for a random id. A matching file is left unchanged.
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). cluster_id is required;
+ * directory_id and err are nullable. Returns KLOG_ERR_INVALID_ARGUMENT if the existing file differs, or another
+ * directory belongs to a different cluster or node.
+ */
+KLOG_NODISCARD
+klog_status klog_meta_create(klog_manager manager,
+                             uint32_t dir,
+                             const char *cluster_id,
+                             size_t cluster_id_len,
+                             int32_t node_id,
+                             const uint8_t *directory_id,
+                             klog_error *err);
+
+/**
+ * Writes the id of the directory at index to the 16 bytes at id: the directory.id of its meta.properties. They are all
+ * zero if it has none (klog_meta_create assigns one), or if that file could not be read. Returns KLOG_ERR_END after the
+ * last directory.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). id is required; err is nullable.
+ *
+ * # Safety
+ *
+ * id must be valid for writing 16 bytes, and err null or valid for writing.
+ */
+KLOG_NODISCARD
+klog_status klog_manager_dir_id(klog_manager manager,
+                                uint32_t index,
+                                uint8_t *id,
+                                klog_error *err);
+
+/**
+ * Promotes the future log of an unfinished move, when the source directory is lost or not part of this manager. The
+ * promoted log may lack the most recent records.
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). topic is required; err is
+ * nullable. Returns KLOG_ERR_INVALID_ARGUMENT if there is no future log, or the original still exists.
+ */
+KLOG_NODISCARD
+klog_status klog_log_promote(klog_manager manager,
+                             const char *topic_name,
+                             size_t topic_len,
+                             int32_t partition,
+                             klog_error *err);
+
+/**
+ * Resolves a partition that exists in several directories by deleting the copy in the given one, as klog_log_delete
+ * would. When one copy is left, load it with klog_log_retry.
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). topic is required; err is
+ * nullable. Returns KLOG_ERR_INVALID_ARGUMENT if the partition is not duplicated, is not in this directory, or this is
+ * its last copy.
+ */
+KLOG_NODISCARD
+klog_status klog_manager_resolve(klog_manager manager,
+                                 const char *topic_name,
+                                 size_t topic_len,
+                                 int32_t partition,
+                                 uint32_t drop_dir,
+                                 klog_error *err);
+
 #ifdef __cplusplus
 }
 #endif
+
+#include "klog_store.h"
 
 #endif  /* KLOG_H */

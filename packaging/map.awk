@@ -1,4 +1,4 @@
-# Updates the version script of the shared library. `make header` runs: awk -f map.awk klog.map klog.h
+# Updates the version script of the shared library. `make header` runs: awk -f map.awk klog.map klog.h klog_store.h
 #
 # Released version nodes are copied unchanged. Functions that are in none of them go into the node UNRELEASED.
 # Increase its number after each release that added functions.

@@ -1,7 +1,7 @@
 /*
  * klog.hpp: a header-only C++17 wrapper of klog.h. No C++ type crosses the boundary of the shared library.
  *
- * Applications start with klog::Store, in klog_store.hpp. Manager and Log are a broker's view of the same files:
+ * Manager and Log are the log API. The store, which builds queues and tables on it, is in klog_store.hpp.
  *
  *     auto manager = klog::Manager::open("data", {KLOG_OPEN_CREATE_DIRS});
  *     auto log = manager->log("orders", 0, {KLOG_LOG_CREATE});

@@ -49,6 +49,7 @@ var notUsed = map[string]string{
 	"KLOG_APPEND_NONBLOCK":               "the runtime gives the processor of a call that blocks to another thread",
 	"KLOG_OPEN_APPLICATION":              "has no effect",
 	"KLOG_H":                             "guards the header",
+	"KLOG_STORE_H":                       "guards the header",
 	"KLOG_STATIC_ASSERT":                 "is C's",
 	"KLOG_NODISCARD":                     "is C's",
 	"KLOG_INIT":                          "is C's",
@@ -131,9 +132,11 @@ func TestEveryFunctionOfTheLibraryHasItsPlace(t *testing.T) {
 
 func TestEveryConstantOfTheLibraryHasItsPlace(t *testing.T) {
 	text, err := os.ReadFile("../../include/klog.h")
-	if err != nil {
-		t.Fatal(err)
+	store, storeErr := os.ReadFile("../../include/klog_store.h")
+	if err != nil || storeErr != nil {
+		t.Fatal(err, storeErr)
 	}
+	text = append(text, store...)
 	var names []string
 	for _, found := range regexp.MustCompile(`(?m)^#define (KLOG_[A-Z0-9_]+)`).FindAllStringSubmatch(string(text), -1) {
 		names = append(names, found[1])

@@ -1,21 +1,9 @@
 // Package klog is Apache Kafka's log as a library, called through cgo. It opens Kafka log directories in process,
 // without a JVM or a broker, to append, read, compact and recover. A stock Kafka broker can load what it writes.
 //
-// # Store
+// # The log API
 //
-// Applications start with [OpenStore]: durable queues, rings, histories and tables that several processes can share.
-//
-//	store, err := klog.OpenStore(ctx, "data", nil)
-//	defer store.Close()
-//	jobs, err := store.Topic(ctx, "jobs", klog.KindQueue, nil)
-//	_, err = jobs.Send(ctx, key, value)
-//	err = jobs.Work(ctx, "mail", 8, deliver, nil)
-//
-// [Topic.Subscribe] reads in order, [Topic.Work] runs jobs in parallel, and [Store.Update] is a transaction.
-//
-// # Manager
-//
-// [Manager] and [Log] are the log API for the same files. The next three sections describe them.
+// A [Manager] has log directories, and a [Log] is one partition. The next three sections say more about them.
 //
 //	manager, err := klog.Open(ctx, []string{"data"}, &klog.Options{CreateDirs: true})
 //	log, err := manager.Log("orders", 0, &klog.LogOptions{Create: true})
@@ -63,4 +51,16 @@
 //
 // A module from `make dist` contains the static library. In klog's repository, run `make go-lib` to build it.
 // -tags klog_dynamic links the installed library through pkg-config. -tags musl links the one in lib/GOOS_GOARCH_musl.
+//
+// # The store
+//
+// [OpenStore] builds durable queues, rings, histories and tables on that log. Several processes can share them.
+//
+//	store, err := klog.OpenStore(ctx, "data", nil)
+//	defer store.Close()
+//	jobs, err := store.Topic(ctx, "jobs", klog.KindQueue, nil)
+//	_, err = jobs.Send(ctx, key, value)
+//	err = jobs.Work(ctx, "mail", 8, deliver, nil)
+//
+// [Topic.Subscribe] reads in order, [Topic.Work] runs jobs in parallel, and [Store.Update] is a transaction.
 package klog

@@ -35,6 +35,8 @@ ifneq ($(firstword $(CC)),zig)
 LINK += -Wl,-exported_symbols_list,$(EXPORTS)
 endif
 endif
+HEADERS := $(ROOT)/include/klog.h $(ROOT)/include/klog_store.h
+
 # What is made of klog.h: its layout, and what calls its functions.
 MADE := $(OUT)/generated-sources/header/io/klog
 LAYOUT := $(MADE)/Layout.java
@@ -59,17 +61,17 @@ $(MADE)/Functions.java: AS := interface
 $(MADE)/JniFunctions.java: AS := jni
 $(OUT)/generated-sources/ffm/io/klog/FfmFunctions.java: AS := ffm
 $(OUT)/functions.inc: AS := c
-$(FUNCTIONS) $(OUT)/functions.inc: src/main/c/functions.awk $(ROOT)/include/klog.h
+$(FUNCTIONS) $(OUT)/functions.inc: src/main/c/functions.awk $(HEADERS)
 	mkdir -p $(dir $@)
-	awk -v as=$(AS) -f src/main/c/functions.awk $(ROOT)/include/klog.h > $@.new
+	awk -v as=$(AS) -f src/main/c/functions.awk $(HEADERS) > $@.new
 	mv $@.new $@
 
-$(BLOCKING): src/main/c/blocking.awk $(ROOT)/include/klog.h
+$(BLOCKING): src/main/c/blocking.awk $(HEADERS)
 	mkdir -p $(dir $@)
-	awk -f src/main/c/blocking.awk $(ROOT)/include/klog.h > $@.new
+	awk -f src/main/c/blocking.awk $(HEADERS) > $@.new
 	mv $@.new $@
 
-$(OBJECT): src/main/c/klogjni.c $(OUT)/functions.inc $(ROOT)/include/klog.h
+$(OBJECT): src/main/c/klogjni.c $(OUT)/functions.inc $(HEADERS)
 	$(CC) $(STRICT) -O2 -fPIC -I$(OUT) -I$(ROOT)/include -I$(JAVA_HOME)/include \
 		-I$(JAVA_HOME)/include/linux -I$(JAVA_HOME)/include/darwin -c $< -o $@
 
@@ -87,7 +89,7 @@ $(LIBRARY): $(OBJECT) $(EXPORTS) $(KLOG_ARCHIVE) $(OUT)/archive-path
 $(LIBRARY).sha256: $(LIBRARY)
 	{ sha256sum 2>/dev/null || shasum -a 256; } < $< | cut -d ' ' -f 1 > $@
 
-$(LAYOUT): src/main/c/layout.c src/main/c/layout.inc $(ROOT)/include/klog.h
+$(LAYOUT): src/main/c/layout.c src/main/c/layout.inc $(HEADERS)
 	mkdir -p $(dir $@)
 	$(CC) $(STRICT) -I$(ROOT)/include src/main/c/layout.c -o $(OUT)/layout
 	$(OUT)/layout > $@.new

@@ -28,8 +28,9 @@ SOURCES = ["native/records.c", "native/cancel.c", "native/fork.c", "native/loop.
 
 
 def declarations() -> str:
-    """Returns the constants and types of klog.h, and the functions that a store needs."""
-    header = re.sub(r"/\*.*?\*/", "", (ROOT / "include/klog.h").read_text(), flags=re.S)
+    """Returns the constants and types of the headers, and the functions that a store needs."""
+    text = (ROOT / "include/klog.h").read_text() + (ROOT / "include/klog_store.h").read_text()
+    header = re.sub(r"/\*.*?\*/", "", text, flags=re.S)
     patterns = [
         r"^#define KLOG_\w+ -?\d+$",
         r"^typedef (?:struct \{[^}]*\} \w+|\w+ \w+);",

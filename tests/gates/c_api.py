@@ -14,7 +14,9 @@ FIELD = re.compile(r"([\w *]+?)(\w+)(?:\[(\d+)\])?;")
 
 
 def declarations(root):
-    text = re.sub(r"/\*.*?\*/", "", (root / "include/klog.h").read_text(), flags=re.S)
+    store = (root / "include/klog_store.h").read_text().replace('#include "klog.h"', "")
+    text = (root / "include/klog.h").read_text().replace('#include "klog_store.h"', store)
+    text = re.sub(r"/\*.*?\*/", "", text, flags=re.S)
     return re.sub(r"\s*\n", "\n", re.sub(r",\n +", ", ", text)).lstrip()
 
 

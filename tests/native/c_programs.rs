@@ -76,12 +76,62 @@ fn the_header_compiles_in_every_mode_without_a_warning() {
 #[cfg(feature = "header")]
 #[test]
 fn the_committed_header_is_the_one_that_the_sources_render() {
-    let rendered = std::fs::read_to_string(concat!(env!("OUT_DIR"), "/klog.h")).unwrap();
-    let committed = std::fs::read_to_string(format!("{ROOT}/include/klog.h")).unwrap();
-    assert!(
-        rendered == committed,
-        "include/klog.h is not what src/ffi says: run `make header` and commit it"
-    );
+    for name in ["klog.h", "klog_store.h"] {
+        let rendered = std::fs::read_to_string(format!("{}/{name}", env!("OUT_DIR"))).unwrap();
+        let committed = std::fs::read_to_string(format!("{ROOT}/include/{name}")).unwrap();
+        assert!(
+            rendered == committed,
+            "include/{name} is not what src/ffi says: run `make header` and commit it"
+        );
+    }
+}
+
+/// The functions that a header declares, in its order.
+fn declared_in(name: &str) -> Vec<String> {
+    let header = std::fs::read_to_string(format!("{ROOT}/include/{name}")).unwrap();
+    header
+        .lines()
+        .filter(|line| !line.starts_with([' ', '/', '#', '*']))
+        .filter_map(|line| line.split_once('(')?.0.split([' ', '*']).next_back())
+        .filter(|name| name.starts_with("klog_") && *name != "klog_init")
+        .map(str::to_owned)
+        .collect()
+}
+
+#[test]
+fn the_header_starts_with_the_functions_of_the_four_samples() {
+    let mut samples = String::new();
+    for name in ["append", "fetch", "retention", "compaction"] {
+        samples += &std::fs::read_to_string(format!("{ROOT}/bindings/c/{name}.c")).unwrap();
+    }
+    let declared = declared_in("klog.h");
+    let is_called = |name: &&String| samples.contains(&format!("{name}("));
+    let called: Vec<&String> = declared.iter().filter(is_called).collect();
+    let first: Vec<&String> = declared.iter().take(called.len()).collect();
+    assert!(called.len() >= 19, "{called:?}");
+    assert_eq!(first, called, "change src/ffi/sections.txt");
+}
+
+#[test]
+fn the_store_has_its_own_header() {
+    let is_of_store = |name: &String| {
+        let prefixes = ["klog_store_", "klog_subscription_", "klog_txn_"];
+        prefixes.iter().any(|prefix| name.starts_with(prefix))
+    };
+    assert!(!declared_in("klog.h").iter().any(is_of_store));
+    assert!(declared_in("klog_store.h").iter().all(is_of_store));
+
+    // Either header is enough for a program that uses both APIs.
+    let scratch = tempfile::tempdir().unwrap();
+    for name in ["klog.h", "klog_store.h"] {
+        let source = scratch.path().join("both.c");
+        let uses = "size_t size = sizeof &klog_store_open + sizeof &klog_manager_open;";
+        std::fs::write(&source, format!("#include \"{name}\"\n{uses}\n")).unwrap();
+        let include = format!("-I{ROOT}/include");
+        run(Command::new("cc")
+            .args(["-fsyntax-only", &include])
+            .arg(&source));
+    }
 }
 
 /// The functions of the header, as `make header` puts them into the version script of the shipped library.
@@ -97,14 +147,8 @@ fn header_library_and_version_script_have_the_same_functions() {
         // Those of a library for tests.
         .filter(|name| !name.starts_with("klog_testing_"))
         .collect();
-    let header = std::fs::read_to_string(format!("{ROOT}/include/klog.h")).unwrap();
-    let declared: BTreeSet<String> = header
-        .lines()
-        .filter(|line| !line.starts_with([' ', '/', '#', '*']))
-        .filter_map(|line| line.split_once('(')?.0.split([' ', '*']).next_back())
-        .filter(|name| name.starts_with("klog_") && *name != "klog_init")
-        .map(str::to_owned)
-        .collect();
+    let declared = [declared_in("klog.h"), declared_in("klog_store.h")].concat();
+    let declared = BTreeSet::from_iter(declared);
     let script = std::fs::read_to_string(format!("{ROOT}/packaging/klog.map")).unwrap();
     let mapped: BTreeSet<String> = script
         .lines()

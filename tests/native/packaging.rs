@@ -136,6 +136,7 @@ fn the_libraries_have_their_names_their_symbols_and_nothing_else() {
     assert!(sections(&shared).contains(".gnu_debuglink"));
     for name in [
         "klog.h",
+        "klog_store.h",
         "klog_pack.h",
         "klog.hpp",
         "klog_base.hpp",

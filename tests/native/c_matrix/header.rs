@@ -119,7 +119,8 @@ impl Function {
 }
 
 pub(super) fn functions() -> Vec<Function> {
-    let header = std::fs::read_to_string(format!("{ROOT}/include/klog.h")).unwrap();
+    let read = |name| std::fs::read_to_string(format!("{ROOT}/include/{name}")).unwrap();
+    let header = read("klog.h") + &read("klog_store.h");
     let mut found = Vec::new();
     for piece in header.split("/**\n").skip(1) {
         let Some((comment, code)) = piece.split_once("*/") else {

@@ -1,11 +1,11 @@
 /**
  * Apache Kafka's log as a library: opens Kafka log directories in this process, without a broker.
  *
- * <p>Applications start with {@link io.klog.Store}: durable queues, rings, histories and tables that several processes can share.
- *
  * <p>{@link io.klog.KlogManager} opens directories, {@link io.klog.KlogLog} is one partition, {@link io.klog.Cursor} reads
  * records, {@link io.klog.RecordBatchBuilder} gathers what is appended together. All failures are
  * {@link io.klog.KlogException}s.
+ *
+ * <p>{@link io.klog.Store} builds durable queues, rings, histories and tables on that log. Several processes can share them.
  *
  * <p>Managers, logs and cancel tokens are thread-safe, even against a concurrent close. Cursors and builders are not.
  * Using a closed object throws {@link io.klog.errors.KlogClosedException}, and closing twice does nothing.
