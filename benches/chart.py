@@ -54,6 +54,7 @@ GROUPS = {
     "Kafka's classes": [
         beside_kafka("Append batches of 100", "C ABI: append 100"),
         beside_kafka("Scan", "C ABI: scan 100"),
+        Bar("Delete 10 segments", "log", rf"^retention of 10 segments, ms / Kafka +[\d.]+ +[\d.]+ +{RATIO}"),
         beside_kafka("Compact", "C ABI: clean"),
     ],
     "SQLite": [

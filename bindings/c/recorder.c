@@ -1,5 +1,5 @@
 /*
- * Records each line of standard input, and keeps the newest 10 MB. replay.c prints them.
+ * Records each line of standard input, and keeps the newest that fit in 10 MB. replay.c and follow.c print them.
  * Usage: recorder DIR
  */
 #define _POSIX_C_SOURCE 200809L
@@ -28,14 +28,15 @@ int main(int argc, char **argv) {
     options.dirs = (const char **)&argv[1];
     options.dir_count = 1;
     options.flags = KLOG_OPEN_CREATE_DIRS;
-    /* A recorder must keep running, so it accepts the loss of damaged records. */
-    options.properties = "klog.on.corruption=salvage";
+    /* A recorder must keep running, so it gives up its oldest records, and damaged ones. */
+    options.properties = "klog.dir.max.bytes=10000000\n"
+                         "klog.on.full=delete\n"
+                         "klog.on.corruption=salvage";
     must(klog_manager_open(&options, &manager, &err));
 
     klog_log log;
     klog_log_options create = KLOG_INIT(klog_log_options);
     create.flags = KLOG_LOG_CREATE;
-    create.properties = "retention.bytes=10000000";
     must(klog_log_open(manager, "sample-lines", KLOG_NTS, 0, &create, &log, &err));
 
     char *line = NULL;

@@ -44,6 +44,7 @@ fn every_sample_is_short_and_tested_here() {
         "epoll",
         "fetch",
         "follow",
+        "history",
         "outbox",
         "poll",
         "processor",
@@ -198,6 +199,9 @@ fn samples_are_clean_under_valgrind() {
         } else if name == "replay" {
             printed(Command::new(sample(scratch.path(), "recorder")).arg(&data));
             run_watched(&program, &[&data, Path::new("0")]);
+        } else if name == "history" {
+            printed(Command::new(sample(scratch.path(), "recorder")).arg(&data));
+            run_watched(&program, &[&data, &scratch.path().join("history-target")]);
         } else if name != "follow" {
             // The follower never ends. tests/samples/check.py runs it.
             run_watched(&program, &[&data]);

@@ -30,6 +30,13 @@ fn readme_program(scratch: &Path, name: &str, changes: &[(&str, &str)]) -> Comma
 
 const APPEND: &str = "must(klog_append(log, &record, 1, NULL, NULL, &err));";
 
+const CREATE: &str = ".flags = KLOG_LOG_CREATE";
+
+/// The replacement for [`CREATE`] that gives the log a config.
+fn create_with(config: &str) -> String {
+    format!("{CREATE}, .properties = \"{config}\"")
+}
+
 /// Code that appends `count` records with values of 100 bytes.
 fn appends(count: u32) -> String {
     format!(
@@ -54,6 +61,7 @@ fn the_readme_prints_its_records_before_and_after_retention() {
 
     // The filler reads nothing, because the retention of its last roll may still overtake a cursor at the log start.
     let filler = [
+        (CREATE, &*create_with("retention.bytes=10000000")),
         (APPEND, &*appends(100_000)),
         ("KLOG_OFFSET_EARLIEST", "KLOG_OFFSET_LATEST"),
     ];
@@ -68,7 +76,7 @@ fn the_readme_prints_its_records_before_and_after_retention() {
 fn the_readme_compacts_with_the_config_of_its_table() {
     let scratch = scratch();
     let changes = [
-        ("retention.bytes=10000000", "cleanup.policy=compact"),
+        (CREATE, &*create_with("cleanup.policy=compact")),
         (APPEND, &*appends(100_000)),
     ];
     let output = printed(&mut readme_program(scratch.path(), "readme", &changes));
@@ -85,7 +93,7 @@ fn the_readme_keeps_old_records_unless_it_limits_their_age() {
         ("retention.ms=86400000", "1 paid\n"),
     ] {
         let scratch = scratch();
-        let changes = [("retention.bytes=10000000", config), (APPEND, &append_old)];
+        let changes = [(CREATE, &*create_with(config)), (APPEND, &append_old)];
         printed(&mut readme_program(scratch.path(), "old", &changes));
         let mut readme = readme_program(scratch.path(), "readme", &changes[..1]);
         assert_eq!(printed(&mut readme), expected, "{config}");

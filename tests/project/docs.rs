@@ -138,12 +138,12 @@ fn the_path_for_a_newcomer_is_short() {
 
 /// Counts as `wc -w` does. To make space for a new page, remove repetition and what the code or `--help` already says.
 #[test]
-fn the_manual_stays_below_59000_words() {
+fn the_manual_stays_below_50000_words() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
     let words: usize = pages()
         .iter()
         .filter(|(page, _)| page.starts_with(&docs))
         .map(|(_, text)| text.split_whitespace().count())
         .sum();
-    assert!(words < 59_000, "{words} words");
+    assert!(words < 50_000, "{words} words");
 }

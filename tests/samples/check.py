@@ -292,9 +292,24 @@ class Samples(unittest.TestCase):
             self.data = self.scratch / language
             lines = [f"{n:01000}" for n in range(25000)]
             self.assertEqual(self.run_sample(language, "recorder", self.data, stdin="\n".join(lines)).stderr, "")
-            self.assertTrue(10_000_000 <= disk_bytes(self.data) <= 13_600_000, f"{language}: {disk_bytes(self.data)}")
+            self.assertTrue(7_000_000 <= disk_bytes(self.data) <= 10_000_000, f"{language}: {disk_bytes(self.data)}")
             kept = [text for _, text in self.replay(language, 0)]
-            self.assertTrue(len(kept) > 9000 and kept == lines[-len(kept):], language)
+            self.assertTrue(len(kept) > 6500 and kept == lines[-len(kept):], language)
+
+    def test_a_history_keeps_what_the_recorder_has_deleted_and_reports_a_gap_once(self):
+        lines = [f"{n:01000}" for n in range(30000)]
+        for language in LANGUAGES:
+            source, history = self.scratch / language, self.scratch / f"{language}-history"
+            for first in range(0, 15000, 5000):
+                self.run_sample("c", "recorder", source, stdin="\n".join(lines[first:first + 5000]))
+                self.assertEqual(self.run_sample(language, "history", source, history).stderr, "")
+            self.run_sample("c", "recorder", source, stdin="\n".join(lines[15000:]))
+            self.assertRegex(self.run_sample(language, "history", source, history, status=1).stderr, "^history: .*15000")
+            self.run_sample(language, "history", source, history)
+            self.data = source
+            newest = [text for _, text in self.replay("c", 0)]
+            self.data = history
+            self.assertTrue([text for _, text in self.replay("c", 0)] == lines[:15000] + newest, language)
 
     def test_a_killed_recorder_loses_no_appended_line(self):
         self.run_sample("c", "recorder", self.data, stdin="first\n\n")
@@ -382,7 +397,7 @@ class Samples(unittest.TestCase):
     def test_wrong_arguments_print_the_usage(self):
         cases = [[name, *words] for name in [*WRITERS, "fetch"] for words in ([], ["--help"], ["data", "1x"])]
         cases += [["fetch", "data", *words.split()] for words in ["-1", "1 orders 4294967296", "1 orders 0 0"]]
-        cases += [["recorder"], ["changelog", "--help"], ["follow"], ["replay", "data"], ["replay", "data", "-1"]]
+        cases += [["recorder"], ["changelog", "--help"], ["follow"], ["history", "data"], ["replay", "data"], ["replay", "data", "-1"]]
         for language, words in itertools.product(LANGUAGES, cases):
             result = self.run_sample(language, *words, status=2)
             self.assertRegex(result.stderr, f"(?i)^usage: {words[0]} DIR")

@@ -1,17 +1,15 @@
 import io.klog.KlogConfig;
 import io.klog.KlogException;
 import io.klog.KlogLog;
-import io.klog.KlogLogOptions;
 import io.klog.KlogManager;
 import io.klog.KlogManagerOptions;
-import io.klog.TopicPartition;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.nio.file.Paths;
 
 /**
- * Records each line of standard input, and keeps the newest 10 MB. The sample Replay prints them.
+ * Records each line of standard input, and keeps the newest that fit in 10 MB. The samples Replay and Follow print them.
  * Usage: Recorder DIR
  */
 public final class Recorder {
@@ -36,12 +34,11 @@ public final class Recorder {
             System.err.println("Usage: Recorder DIR");
             System.exit(2);
         }
-        // A recorder must keep running, so it accepts the loss of damaged records.
-        KlogConfig salvage = KlogConfig.broker().set("klog.on.corruption", "salvage");
-        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).createDirs(true).config(salvage);
-        KlogConfig config = KlogConfig.topic().set("retention.bytes", 10_000_000);
-        try (KlogManager manager = KlogManager.open(options);
-                KlogLog log = manager.log(new TopicPartition("sample-lines", 0), new KlogLogOptions().create(true).config(config))) {
+        // A recorder must keep running, so it gives up its oldest records, and damaged ones.
+        KlogConfig config = KlogConfig.broker()
+                .set("klog.dir.max.bytes", 10_000_000).set("klog.on.full", "delete").set("klog.on.corruption", "salvage");
+        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).createDirs(true).config(config);
+        try (KlogManager manager = KlogManager.open(options); KlogLog log = manager.logOrCreate("sample-lines", 0)) {
             for (byte[] line = readLine(System.in); line != null; line = readLine(System.in)) {
                 log.append(null, line);
             }

@@ -1,4 +1,5 @@
-// Recorder records each line of standard input, and keeps the newest 10 MB. The sample replay prints them.
+// Recorder records each line of standard input, and keeps the newest that fit in 10 MB. The samples replay and
+// follow print them.
 //
 // Usage: recorder DIR
 package main
@@ -29,16 +30,15 @@ func main() {
 }
 
 func run(ctx context.Context, dir string) (err error) {
-	// A recorder must keep running, so it accepts the loss of damaged records.
-	salvage := klog.Config{"klog.on.corruption": "salvage"}
-	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true, Config: salvage})
+	// A recorder must keep running, so it gives up its oldest records, and damaged ones.
+	config := klog.Config{"klog.dir.max.bytes": "10000000", "klog.on.full": "delete", "klog.on.corruption": "salvage"}
+	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true, Config: config})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, manager.Close()) }()
 
-	config := klog.Config{"retention.bytes": "10000000"}
-	log, err := manager.Log("sample-lines", 0, &klog.LogOptions{Create: true, Config: config})
+	log, err := manager.Log("sample-lines", 0, &klog.LogOptions{Create: true})
 	if err != nil {
 		return err
 	}
