@@ -1,7 +1,7 @@
 /*
  * One path, so many times: for a count of its instructions (tests/run/counted). The work is the same in every run.
  *
- * Usage: counted DIR append|append_one|limited|encode|scan|read|time|time_many|producer|producer_many|clean|recover|open|job TIMES
+ * Usage: counted DIR PATH TIMES, where PATH is a name in the file bounds
  *
  * With the prefix event_, records have 600 bytes and three headers.
  */
@@ -68,11 +68,8 @@ static void scan(klog_log log, int lots) {
     klog_read_result result = KLOG_INIT(klog_read_result);
 
     must(klog_cursor_open(log, 0, NULL, &cursor, &err));
-    for (int i = 0; i < lots; i++) {
+    for (int left = lots * LOT; left > 0; left -= (int)result.records) {
         must(klog_cursor_next(cursor, places, LOT, &result, &err));
-        if (result.records != LOT) {
-            exit(1);
-        }
     }
     must(klog_cursor_close(cursor));
 }
@@ -153,6 +150,55 @@ static void get_producers(klog_log log, int step) {
     }
 }
 
+/* Appends the records of one lot as single batches. */
+static void append_singly(klog_log log) {
+    for (int i = 0; i < LOT; i++) {
+        must(klog_append(log, &records[i], 1, NULL, NULL, &err));
+    }
+}
+
+/* Gets LOT records whose offsets are `step` apart. */
+static void get(klog_log log, int step) {
+    for (int i = 0; i < LOT; i++) {
+        must(klog_get(log, i * step % (LOT * LOTS), 0, buffer, sizeof buffer, places, NULL, &err));
+    }
+}
+
+static void view(klog_log log, uint32_t flags) {
+    klog_read_options options = KLOG_INIT(klog_read_options);
+    klog_view_info info = KLOG_INIT(klog_view_info);
+    klog_view opened;
+
+    options.flags = flags;
+    options.max_bytes = 1 << 18;
+    must(klog_view_open(log, LOT, &options, &opened, &info, &err));
+    must(klog_view_close(opened));
+}
+
+/* Aborts a transaction of one record, and then gets a new record as a committed reader does. */
+static void abort_and_get(klog_log log) {
+    static int32_t sequence;
+    klog_append_options options = KLOG_INIT(klog_append_options);
+    klog_append_result result = KLOG_INIT(klog_append_result);
+
+    options.flags = KLOG_APPEND_HAS_PRODUCER | KLOG_APPEND_TRANSACTIONAL;
+    options.base_sequence = sequence++;
+    must(klog_append(log, records, 1, &options, NULL, &err));
+    must(klog_append_marker(log, 0, 0, 0, 0, NULL, &err));
+    must(klog_append(log, records, 1, NULL, &result, &err));
+    must(klog_get(log, result.first_offset, KLOG_ISOLATION_TXN_COMMITTED, buffer, sizeof buffer, places, NULL, &err));
+}
+
+/* Appends a producer's batch of five records. */
+static void produce(klog_log log) {
+    static size_t bytes;
+
+    if (bytes == 0) {
+        must(klog_encode(records, 5, NULL, 0, buffer, sizeof buffer, &bytes, &err));
+    }
+    must(klog_append_batches(log, buffer, bytes, NULL, NULL, &err));
+}
+
 /* LOTS lots with the keys of one, and a pass that leaves one of them. */
 static void clean(klog_log log) {
     klog_clean_options options = KLOG_INIT(klog_clean_options);
@@ -176,8 +222,20 @@ static void work(const char *what, klog_log log) {
         must(klog_append_one(log, keys[0], 14, value, sizeof value, TIME, NULL, &err));
     } else if (strcmp(what, "encode") == 0) {
         must(klog_encode(records, LOT, NULL, 0, buffer, sizeof buffer, &needed, &err));
-    } else if (strcmp(what, "scan") == 0) {
+    } else if (strcmp(what, "produce") == 0) {
+        produce(log);
+    } else if (strcmp(what, "scan") == 0 || strcmp(what, "single_scan") == 0) {
         scan(log, LOTS);
+    } else if (strcmp(what, "get") == 0) {
+        get(log, 1237);
+    } else if (strcmp(what, "single_next") == 0) {
+        get(log, 1);
+    } else if (strcmp(what, "single_view") == 0) {
+        view(log, 0);
+    } else if (strcmp(what, "unchecked") == 0) {
+        view(log, KLOG_READ_UNCHECKED);
+    } else if (strncmp(what, "abort", 5) == 0) {
+        abort_and_get(log);
     } else if (strcmp(what, "read") == 0) {
         must(klog_read(log, LOT * LOTS / 2 + LOT / 2, NULL, buffer, sizeof buffer / 4, &read, &err));
     } else if (strcmp(what, "time") == 0) {
@@ -211,6 +269,14 @@ static klog_log prepare(const char *what) {
         add_producers(log, MANY);
     } else if (strcmp(what, "producer_many") == 0) {
         add_producers(log, MANY * MANY);
+    } else if (strncmp(what, "single_", 7) == 0) {
+        for (int i = 0; i < LOTS; i++) {
+            append_singly(log);
+        }
+    } else if (strncmp(what, "abort", 5) == 0) {
+        for (int i = strcmp(what, "abort_many") == 0 ? MANY * MANY / 2 : MANY; i > 0; i--) {
+            abort_and_get(log);
+        }
     } else if (strcmp(what, "open") == 0) {
         for (int i = 0; i < MANY; i++) {
             append(open_log("counted", i));

@@ -78,7 +78,7 @@ static const unsigned char *decompress(const unsigned char *frame) {
 }
 
 /* Fills the BATCH_MAX `records` again and again. Returns the number of records in the file. */
-static long bare_scan(int file, klog_record *records) {
+static inline long bare_scan(int file, klog_record *records) {
     static unsigned char chunk[CHUNK_BYTES];
     static klog_header headers[BATCH_MAX][HEADERS];
     long seen = 0;

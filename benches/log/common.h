@@ -1,4 +1,4 @@
-/* What calls.c and engine.c share. Include it first. */
+/* What the C programs share. Include it first. */
 #ifndef KLOG_BENCH_COMMON_H
 #define KLOG_BENCH_COMMON_H
 
@@ -10,7 +10,10 @@
 
 #include "klog.h"
 
-enum { KEY_BYTES = 14, VALUE_BYTES = 100, BATCH_MAX = 1000, FETCH_BYTES = 1 << 20 };
+enum { KEY_BYTES = 14, VALUE_BYTES = 100, BATCH_MAX = 1000, FETCH_BYTES = 1 << 20, INDEX_INTERVAL_BYTES = 4096 };
+
+/* Multiples of this number are spread evenly over any range. */
+#define SCATTER INT64_C(2654435761)
 
 static klog_error err = KLOG_INIT(klog_error);
 

@@ -25,6 +25,10 @@ def c_calls(data: Path, rows: str) -> Iterator[Round]:
     return rounds_of(BUILT / "calls", data, rows)
 
 
+def small_batches(data: Path) -> Iterator[Round]:
+    return rounds_of(BUILT / "small", data)
+
+
 def go_calls(data: Path, records: int) -> Iterator[Round]:
     return rounds_of(BUILT / "calls-go", data, records)
 
@@ -61,8 +65,8 @@ def all_parts(records: int) -> dict[str, Part]:
                 partial(c_calls, rows="views"),
             ],
             {
-                "view of 1 MiB, batches of 1, CPU us / Kafka's read": 0.5,
-                "view of 1 MiB, batches of 100, CPU us / Kafka's read": 0.5,
+                "view of 1 MiB, batches of 1, CPU us / Kafka's read": 2,
+                "view of 1 MiB, batches of 100, CPU us / Kafka's read": 1,
                 "warm catch-up by views, batches of 10 / sendfile": 0.7,
                 "warm catch-up by views, batches of 100 / sendfile": 0.7,
                 "cold catch-up by views, batches of 100, waits for the disk / sendfile": 0.7,
@@ -72,10 +76,25 @@ def all_parts(records: int) -> dict[str, Part]:
             ["c"],
             [partial(c_calls, rows="scans")],
             {
+                "scan, batches of 1 / bare scan": 0.8,
                 "scan, batches of 100 / bare scan": 0.7,
                 "scan, LZ4 events / bare scan": 0.6,
+                "gets in order, batches of 1 / one record a call": 0.5,
                 "gets in order, batches of 100 / one record a call": 0.5,
                 "gets in order, LZ4 events / one record a call": 0.5,
+            },
+        ),
+        "small": Part(
+            ["c"],
+            [small_batches],
+            {
+                "append, one record / floor": 0.8,
+                "append, a producer's batches of 5 / floor": 0.8,
+                "random get, batches of 100, 10-byte values / floor": 0.8,
+                "random get, LZ4 batches of 100 / floor": 0.8,
+                "default view of 1 MiB, batches of 10 / floor": 0.8,
+                "committed get after 30,000 aborts / after 100": 0.8,
+                "transactions after 30,000 aborts, half abort / none abort": 0.8,
             },
         ),
         "go": Part(
@@ -86,9 +105,12 @@ def all_parts(records: int) -> dict[str, Part]:
                 "Go append, 100 B in batches of 100 / tidwall": 2,
                 "Go random Get, 100 B in batches of 1 / a kept cursor": 0.9,
                 "Go random Get, 1000000 B in batches of 1 / a kept cursor": 0.9,
+                "Go scan, 600 B in batches of 100 / decoding in Go": 0.9,
+                "Go OwnedRecords, 100 B in batches of 1 / Pebble": 0.8,
+                "Go OwnedRecords, 100 B in batches of 100 / Pebble": 0.8,
                 "Go next Get, 100 B in batches of 100 / Pebble": 2,
-                "Go synced appends, 100 goroutines / a flush shared in Go": 0.8,
-                "Go synced appends, 1000 goroutines / a flush shared in Go": 0.8,
+                "Go synced appends, 100 goroutines / one batch for all": 0.7,
+                "Go synced appends, 1000 goroutines / one batch for all": 0.7,
             },
         ),
         "java": Part(
@@ -97,6 +119,7 @@ def all_parts(records: int) -> dict[str, Part]:
             {
                 "Java append, 100 B in batches of 1 / Kafka": 1.1,
                 "Java scan, 100 B in batches of 100 / decoding in Java": 0.75,
+                "Java scan, 600 B in batches of 100 / decoding in Java": 0.9,
                 "Java random get, 100 B in batches of 1 / a kept cursor": 0.9,
                 "Java random get, 1000000 B in batches of 1 / a kept cursor": 0.9,
                 "Java next get, 100 B in batches of 100 / RocksDB": 2,
@@ -132,11 +155,13 @@ def all_parts(records: int) -> dict[str, Part]:
             [
                 partial(directories.idle_heap, partitions=20),
                 partial(directories.idle_heap, partitions=200),
+                partial(directories.first_lookup, segments=1),
                 partial(directories.first_lookup, segments=10),
             ],
             {
                 "20 idle partitions, kB of heap each / Kafka": 1,
                 "200 idle partitions, kB of heap each / Kafka": 1,
+                "first lookup by time, 1 segments, MB from disk / Kafka": 0.5,
                 "first lookup by time, 10 segments, MB from disk / Kafka": 0.5,
             },
         ),

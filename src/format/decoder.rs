@@ -542,8 +542,6 @@ pub(crate) fn decode_plain(
     {
         return false;
     }
-    // The checksum is one long chain of instructions. Started first, it runs beside the decoding.
-    let crc = bytes.get(CRC_COVERS_FROM..).map(crc32c);
     let (places, mut at) = (Places::of(header), HEADER_BYTES);
     for _ in 0..header.record_count {
         let Some((body, end)) = usual::read(bytes, at).or_else(|| unusual_body(header, bytes, at))
@@ -555,7 +553,8 @@ pub(crate) fn decode_plain(
         }
         at = end;
     }
-    at == bytes.len() && crc == Some(header.crc)
+    // The checksum comes last, so a batch that `take` declines costs little.
+    at == bytes.len() && bytes.get(CRC_COVERS_FROM..).map(crc32c) == Some(header.crc)
 }
 
 /// As [`usual::read`], for any valid record, such as a large one.

@@ -87,11 +87,14 @@ func compareCalls(records, perBatch, valueBytes, gets int) {
 		printRow(row+", "+kind, "Pebble", cost, cpuTime(count, func() { work(pebble) }))
 		return cost
 	}
-	compareReads("scan", records, func(side reader) {
-		if side.scan() != records {
+	expectAll := func(seen int) {
+		if seen != records {
 			panic("records are missing")
 		}
-	})
+	}
+	scan := compareReads("scan", records, func(side reader) { expectAll(side.scan()) })
+	printRow("scan, "+kind, "decoding in Go", scan, cpuTime(records, func() { expectAll(bareScan(ours.log)) }))
+	compareReads("OwnedRecords", records, func(side reader) { expectAll(side.scanCopies()) })
 	getAtRandom := func(side reader) {
 		for n := range gets {
 			sink += len(side.get(n * scatter % records))
@@ -137,7 +140,7 @@ func timeSyncedAppends(goroutines int, appendSynced func(value []byte)) (cpu, wa
 }
 
 func compareSyncedAppends(goroutines int) {
-	ours, pebble, floor := newKlogSide(), newPebbleSide(), newSharedFlush()
+	ours, pebble, floor := newKlogSide(), newPebbleSide(), newOneBatch()
 	defer ours.close()
 	defer pebble.close()
 	defer floor.close()
@@ -150,7 +153,7 @@ func compareSyncedAppends(goroutines int) {
 		printRow(row+", wall ns", other, wall, otherWall)
 	}
 	compareWith("Pebble", pebble.appendSynced)
-	compareWith("a flush shared in Go", floor.appendSynced)
+	compareWith("one batch for all", floor.appendSynced)
 }
 
 func main() {
@@ -171,6 +174,7 @@ func main() {
 	for range rounds {
 		compareCalls(records, 1, 100, 20000)
 		compareCalls(records, 100, 100, 20000)
+		compareCalls(records, 100, 600, 20000)
 		compareCalls(20, 1, 1000000, 40)
 		for _, goroutines := range []int{10, 100, 1000} {
 			compareSyncedAppends(goroutines)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,11 +26,15 @@ type reader interface {
 	get(index int) []byte
 	// scan visits all values without copying them, and returns their number.
 	scan() int
+	// scanCopies is like scan, but copies each record, so that the caller could keep it.
+	scanCopies() int
 }
 
 var (
 	key           = []byte("key-0123456789")
 	nextPartition int32
+	// The last copies of a scan. Storing them keeps the compiler from removing the copy.
+	keptKey, keptValue []byte
 )
 
 type klogSide struct {
@@ -73,43 +78,63 @@ func (s *klogSide) scan() (seen int) {
 	return seen
 }
 
+func (s *klogSide) scanCopies() (seen int) {
+	for record, err := range s.log.OwnedRecords(ctx, klog.FromEarliest, nil) {
+		check(err)
+		seen++
+		keptKey, keptValue = record.Key, record.Value
+	}
+	return seen
+}
+
 func (s *klogSide) close() {
 	check(s.log.Delete())
 	s.log.Close()
 }
 
-// sharedFlush is the floor of synced appends. Each goroutine appends without a sync, and waits without a thread until one goroutine
-// has flushed for all.
-type sharedFlush struct {
+// oneBatch is the floor of synced appends. The goroutines only queue their records, and one goroutine appends and syncs all
+// that wait as a single batch.
+type oneBatch struct {
 	side    *klogSide
-	waiting chan chan struct{}
+	waiting chan queuedRecord
 }
 
-func newSharedFlush() *sharedFlush {
-	s := &sharedFlush{newKlogSide(), make(chan chan struct{}, 10000)}
+type queuedRecord struct {
+	record klog.Record
+	synced *sync.WaitGroup
+}
+
+func newOneBatch() *oneBatch {
+	s := &oneBatch{newKlogSide(), make(chan queuedRecord, 10000)}
 	go func() {
+		var group []queuedRecord
+		var batch klog.Batch
 		for first := range s.waiting {
-			group := []chan struct{}{first}
+			group = append(group[:0], first)
 			for len(s.waiting) > 0 {
 				group = append(group, <-s.waiting)
 			}
-			check(s.side.log.Flush(-1))
-			for _, done := range group {
-				close(done)
+			batch.Reset()
+			for i := range group {
+				batch.Add(&group[i].record)
+			}
+			must(s.side.log.AppendBatch(&batch, &klog.AppendOptions{Durability: klog.Fsync}))
+			for _, member := range group {
+				member.synced.Done()
 			}
 		}
 	}()
 	return s
 }
 
-func (s *sharedFlush) appendSynced(value []byte) {
-	done := make(chan struct{})
-	must(s.side.log.Append([]klog.Record{{Key: key, Value: value}}, nil))
-	s.waiting <- done
-	<-done
+func (s *oneBatch) appendSynced(value []byte) {
+	var synced sync.WaitGroup
+	synced.Add(1)
+	s.waiting <- queuedRecord{klog.Record{Key: key, Value: value}, &synced}
+	synced.Wait()
 }
 
-func (s *sharedFlush) close() {
+func (s *oneBatch) close() {
 	close(s.waiting)
 	s.side.close()
 }
@@ -160,6 +185,17 @@ func (s *pebbleSide) scan() (seen int) {
 	for all.First(); all.Valid(); all.Next() {
 		seen++
 		sink += len(all.Value())
+	}
+	return seen
+}
+
+// Pebble's keys only number its records, so they are not copied.
+func (s *pebbleSide) scanCopies() (seen int) {
+	all := must(s.db.NewIter(nil))
+	defer all.Close()
+	for all.First(); all.Valid(); all.Next() {
+		seen++
+		keptValue = bytes.Clone(all.Value())
 	}
 	return seen
 }

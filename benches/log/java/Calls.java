@@ -65,6 +65,7 @@ public final class Calls {
             int size = isWarm ? records : Math.min(records, WARM_UP_RECORDS);
             compareCalls(size, 1, 100, 10_000);
             compareCalls(size, 100, 100, 10_000);
+            compareCalls(size, 100, 600, 10_000);
             compareCalls(20, 1, 1_000_000, 40);
             printRow("next(wait), median delay / a semaphore and a cursor", medianDelay(false), medianDelay(true));
         }
