@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -26,9 +27,9 @@ func queueAppends(t *testing.T, log *klog.Log, count int, call func(n int) error
 	}
 }
 
-// valuesByOffset returns all values of a log that has no gap.
+// valuesByOffset returns all values of a log, from its start.
 func valuesByOffset(t *testing.T, log *klog.Log) (values []string) {
-	for record, err := range log.Records(ctx, 0) {
+	for record, err := range log.Records(ctx, klog.FromEarliest) {
 		expectError(t, err, nil)
 		values = append(values, string(record.Value))
 	}
@@ -66,7 +67,8 @@ func TestQueuedAppendsShareASyncAndStayBatchesOfTheirOwn(t *testing.T) {
 }
 
 func TestARefusedMemberOfASharedWriteFailsAlone(t *testing.T) {
-	log := created(t, klog.Config{"cleanup.policy": "compact", "max.message.bytes": "1000"})
+	manager := opened(t, nil)
+	log := logOf(t, manager, klog.Config{"cleanup.policy": "compact", "max.message.bytes": "1000"})
 	records := []klog.Record{record("k", "good"), {Value: []byte("no key")}, record("k", strings.Repeat("v", 2000))}
 	finish := queueAppends(t, log, 30, func(n int) error {
 		return durableIn(log)(log.Append(records[n%3:][:1], onlySynced))
@@ -75,6 +77,9 @@ func TestARefusedMemberOfASharedWriteFailsAlone(t *testing.T) {
 		expectError(t, err, []error{nil, klog.ErrInvalidRecord, klog.ErrMessageTooLarge}[n%3])
 	}
 	expectEqual(t, strings.Join(valuesByOffset(t, log), ""), "v"+strings.Repeat("good", 10))
+	metrics := must[[]klog.Metric](t)(manager.Metrics())
+	at := slices.IndexFunc(metrics, func(m klog.Metric) bool { return strings.Contains(m.Name, "NoKeyCompactedTopicRecords") })
+	expectEqual(t, metrics[at].Value, 10)
 }
 
 func TestASharedWriteThatExceedsASegmentIsAppendedInParts(t *testing.T) {
@@ -83,6 +88,18 @@ func TestASharedWriteThatExceedsASegmentIsAppendedInParts(t *testing.T) {
 	finish := queueAppends(t, log, 30, func(int) error { return durableIn(log)(log.Append(records, onlySynced)) })
 	expectError(t, errors.Join(finish()...), nil)
 	expectEqual(t, len(valuesByOffset(t, log)), 31)
+}
+
+func TestASharedWriteDeletesNoMoreUnderASmallLimitThanSingleAppends(t *testing.T) {
+	manager := opened(t, &klog.Options{Config: klog.Config{"klog.dir.max.bytes": "1048576", "klog.on.full": "delete"}})
+	log := logOf(t, manager, nil)
+	records := []klog.Record{record("k", strings.Repeat("v", 2000))}
+	for round := range 10 {
+		finish := queueAppends(t, log, 100, func(int) error { return errorOf(log.Append(records, onlySynced)) })
+		expectError(t, errors.Join(finish()...), nil)
+		kept := len(valuesByOffset(t, log))
+		expectTrue(t, kept >= min(100*(round+1), 170), kept)
+	}
 }
 
 func TestEveryKindOfCloseEndsQueuedAppends(t *testing.T) {

@@ -125,8 +125,9 @@ pub unsafe extern "C" fn klog_append_packed(
 }
 
 /// Like klog_append_packed, but takes count packed buffers that follow each other, and appends each as a batch of its own.
-/// They share one write and one sync, so a binding can combine the appends of many callers. A failed call appends none.
-/// results receives one result for each.
+/// They share one write and one sync, so a binding can combine the appends of many callers. A failed call appends none,
+/// and the metrics count none as rejected; append them one at a time to find the cause. results receives one result for each.
+/// More than a 64th of the directory's limit returns KLOG_ERR_RECORD_LIST_TOO_LARGE.
 ///
 /// A count of 0, a buffer without records, a producer, another origin than the client, KLOG_APPEND_NONBLOCK,
 /// KLOG_APPEND_IF_LOG_END and record_errors return KLOG_ERR_INVALID_ARGUMENT.
@@ -167,11 +168,18 @@ pub unsafe extern "C" fn klog_append_each_packed(
         }
         handles::with_log(call, log, Access::Change, |open| {
             let now = open.log.now();
+            let mut left = count;
             let mut add_records = |builder: &mut BatchBuilder| {
                 let mut reader = PackedReader::new(rest)?;
                 rest = rest.get(reader.total_bytes()..).unwrap_or_default();
+                left -= 1;
                 if reader.entries_left() == 0 {
                     return Err(Error::invalid_argument("a packed buffer has no records"));
+                }
+                if left == 0 && !rest.is_empty() {
+                    return Err(Error::invalid_argument(format!(
+                        "count is {count}, but more bytes follow that many packed buffers"
+                    )));
                 }
                 push_packed(builder, &mut reader, &open.log, now)
             };

@@ -15,6 +15,7 @@ use std::sync::{Mutex, MutexGuard, TryLockError};
 use super::revoked::Frozen;
 
 static FORKS: AtomicU64 = AtomicU64::new(0);
+static FORK_STEPS: AtomicU64 = AtomicU64::new(0);
 
 /// The descriptors of all [`ParentOnlyFile`]s. Unlocking the standard mutex involves no other lock, so a child can do it.
 static PARENT_ONLY: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
@@ -46,6 +47,7 @@ fn parent_only() -> MutexGuard<'static, Vec<RawFd>> {
 }
 
 extern "C" fn before_fork() {
+    FORK_STEPS.fetch_add(1, SeqCst);
     FORKING.with(|guard| {
         _ = guard.borrow_mut().get_or_insert_with(|| Forking {
             parent_only: parent_only(),
@@ -55,10 +57,12 @@ extern "C" fn before_fork() {
 }
 
 extern "C" fn in_parent() {
+    FORK_STEPS.fetch_add(1, SeqCst);
     drop(FORKING.with(|guard| guard.take()));
 }
 
 extern "C" fn in_child() {
+    FORK_STEPS.fetch_add(1, SeqCst);
     FORKS.fetch_add(1, SeqCst);
     if let Some(mut forking) = FORKING.with(|guard| guard.take()) {
         forking.revoked.revoke_all();
@@ -73,6 +77,11 @@ extern "C" fn in_child() {
 #[inline]
 pub(crate) fn forks() -> u64 {
     FORKS.load(SeqCst)
+}
+
+/// Unlike [`forks`], this also changes in the parent, before and after each fork.
+pub(super) fn fork_steps() -> u64 {
+    FORK_STEPS.load(SeqCst)
 }
 
 /// Installs the fork handlers. They tolerate being installed twice: a `Once` would stay locked in a child that is forked meanwhile.

@@ -5,31 +5,12 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
+use super::permit::{Permit, Permits};
 use super::revoked::RevokedInChild;
 
 /// The most segments that a process maps: a sixteenth of the default `vm.max_map_count`. Others use pread.
-const MAPPINGS_MAX: usize = 4096;
-
-static MAPPINGS: AtomicUsize = AtomicUsize::new(0);
-
-/// The right to one of the [`MAPPINGS_MAX`] mappings.
-#[derive(Debug)]
-pub(super) struct Permit(());
-
-impl Permit {
-    pub(super) fn take() -> Option<Self> {
-        let permit = Self(());
-        (MAPPINGS.fetch_add(1, SeqCst) < MAPPINGS_MAX).then_some(permit)
-    }
-}
-
-impl Drop for Permit {
-    fn drop(&mut self) {
-        MAPPINGS.fetch_sub(1, SeqCst);
-    }
-}
+pub(super) static MAPPINGS: Permits = Permits::new(4096);
 
 /// Read-only memory that holds the first bytes of a file.
 #[derive(Clone, Debug)]

@@ -29,6 +29,7 @@ mod overlay;
 mod owner;
 mod page_cache;
 mod patched;
+pub(crate) mod permit;
 mod pin;
 mod platform;
 mod pool;

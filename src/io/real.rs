@@ -13,7 +13,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use once_cell::race::OnceBox;
 
-use super::mapping::Permit;
+use super::mapping::MAPPINGS;
 use super::pin::{self, Pin, PinMemory, PinnedBytes};
 use super::revoked::RevokedInChild;
 use super::view_access::{Spare, ViewAccess};
@@ -193,7 +193,7 @@ impl File for RealFile {
         if len == 0 {
             return Ok(Some(Mapping::from_bytes(Vec::new())));
         }
-        let Some(permit) = Permit::take() else {
+        let Some(permit) = MAPPINGS.take() else {
             return Ok(None);
         };
         // SAFETY: the mapping is read-only and not longer than the file, which `map` requires of its caller. klog

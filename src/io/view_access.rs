@@ -1,8 +1,10 @@
 //! The descriptor and the mapping through which a view reaches its file.
 //!
 //! Opening and mapping the file would take most of the time of a view. So a view that ends leaves both to the file's next one, as its
-//! *spare*. A file has at most one, which is closed with it. Each belongs to one view at a time, so no two views share a file position.
+//! *spare*. A file has at most one, which is closed with it, and a process has only a few. Each belongs to one view at a time, so no
+//! two views share a file position.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -11,15 +13,15 @@ use std::sync::{Arc, Weak};
 
 use memmap2::{Mmap, MmapOptions, UncheckedAdvice};
 
-use super::descriptor::Counted;
-use super::fork::forks;
-use super::mapping::Permit;
+use super::fork::{PerProcess, fork_steps};
 use super::revoked::RevokedInChild;
 use crate::io::sync::Mutex;
 use crate::types::to_usize;
 
-/// A mapping starts at a multiple of this, and covers the views that start in the next so many bytes.
-const WINDOW_BYTES: u64 = 64 << 20;
+/// A mapping starts at a multiple of this, and covers the views in the next so many bytes.
+const WINDOW_BYTES: u64 = 32 << 20;
+/// The most spares of a process. They do not count against the limit on open files, which leaves more than this unused.
+const SPARES_MAX: usize = 8;
 /// Touching one byte of a mapping may make this many around it resident.
 const FAULT_BYTES: usize = 2 << 20;
 
@@ -27,20 +29,41 @@ const FAULT_BYTES: usize = 2 << 20;
 struct Window<M> {
     map: M,
     start: u64,
-    /// Without a permit it is not kept for the next view.
-    permit: Option<Permit>,
 }
 
-/// What a view has left. Unlike a view, it is revoked in a forked child, and counts against the limit on open files.
+/// What a view has left. Unlike a view, it is revoked in a forked child.
 struct Idle {
     file: RevokedInChild<File>,
     window: Option<Window<RevokedInChild<Mmap>>>,
-    _counted: Counted,
 }
 
 /// The place of a file's spare.
 #[derive(Default)]
 pub(super) struct Spare(Mutex<Option<Idle>>);
+
+/// The places that may have a spare, in the order in which they got their first.
+static FILLED: PerProcess<Mutex<VecDeque<Weak<Spare>>>> = PerProcess::new();
+
+impl Spare {
+    /// Keeps `idle`, and closes the spare that it replaces. If the process now has too many, closes the oldest.
+    fn fill(self: &Arc<Self>, idle: Idle) {
+        // Both are closed after the locks are released.
+        let _replaced = self.0.lock().replace(idle);
+        let mut filled = FILLED.lock();
+        if filled
+            .iter()
+            .any(|other| other.as_ptr() == Arc::as_ptr(self))
+        {
+            return;
+        }
+        filled.push_back(Arc::downgrade(self));
+        if filled.len() > SPARES_MAX {
+            let oldest = filled.pop_front().and_then(|oldest| oldest.upgrade());
+            drop(filled);
+            let _closed = oldest.and_then(|oldest| oldest.0.lock().take());
+        }
+    }
+}
 
 impl std::fmt::Debug for Spare {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -56,8 +79,7 @@ pub(super) struct ViewAccess {
     /// The view's part of the window.
     bytes: Range<usize>,
     spare: Weak<Spare>,
-    /// Identifies the process that has opened it.
-    forks: u64,
+    fork_steps: u64,
 }
 
 impl ViewAccess {
@@ -72,7 +94,6 @@ impl ViewAccess {
                 let window = window.map(|window| Window {
                     map: window.map.into_inner(),
                     start: window.start,
-                    permit: window.permit,
                 });
                 (file.into_inner(), window)
             }
@@ -83,7 +104,7 @@ impl ViewAccess {
             window,
             bytes: 0..0,
             spare: Arc::downgrade(spare),
-            forks: forks(),
+            fork_steps: fork_steps(),
         })
     }
 
@@ -99,7 +120,7 @@ impl ViewAccess {
         let window = if let Some(window) = self.window.take().filter(covers) {
             window
         } else {
-            let map = |range: Range<u64>, permit| {
+            let map = |range: Range<u64>| {
                 let mut options = MmapOptions::new();
                 options
                     .offset(range.start)
@@ -107,21 +128,16 @@ impl ViewAccess {
                 // SAFETY: the mapping is read-only, and only the caller's bytes are ever touched. They are read as plain bytes, so another
                 // process that changes them can cause no invalid value.
                 let map = unsafe { options.map(file) }?;
-                Ok(Window {
+                io::Result::Ok(Window {
                     map,
                     start: range.start,
-                    permit,
                 })
             };
             // A window that doubles keeps up with a growing file, and takes little address space for a small one.
             let start = range.start / WINDOW_BYTES * WINDOW_BYTES;
-            let wide = start..start + (range.end - start).next_power_of_two();
-            let kept: Option<io::Result<_>> = Permit::take().map(|permit| map(wide, Some(permit)));
-            match kept {
-                Some(Ok(window)) => window,
-                // The process has too many mappings, or too little address space.
-                _ => map(range.clone(), None)?,
-            }
+            let len = (range.end - start).next_power_of_two().min(WINDOW_BYTES);
+            // If that fails, the process may still have the address space for the view itself.
+            map(start..range.end.max(start + len)).or_else(|_| map(range.clone()))?
         };
         self.bytes = to_usize(range.start - window.start)..to_usize(range.end - window.start);
         self.window = Some(window);
@@ -143,10 +159,8 @@ impl ViewAccess {
 
     /// Returns the window if it can be kept. Its pages then no longer count towards the resident size of the process.
     fn take_emptied_window(&mut self) -> Option<Window<Mmap>> {
-        let window = self
-            .window
-            .take()
-            .filter(|window| window.permit.is_some())?;
+        let is_small = |window: &Window<Mmap>| window.map.len() as u64 <= WINDOW_BYTES;
+        let window = self.window.take().filter(is_small)?;
         let start = self.bytes.start / FAULT_BYTES * FAULT_BYTES;
         let end = self.bytes.end.next_multiple_of(FAULT_BYTES);
         let len = end.min(window.map.len()) - start;
@@ -163,8 +177,8 @@ impl ViewAccess {
 
 impl Drop for ViewAccess {
     fn drop(&mut self) {
-        // In a forked child, the file that would take the spare is the parent's.
-        if self.forks != forks() {
+        // After a fork, both processes have this view, and share its file position.
+        if self.fork_steps != fork_steps() {
             return;
         }
         let (Some(spare), Some(file)) = (self.spare.upgrade(), self.file.take()) else {
@@ -173,15 +187,8 @@ impl Drop for ViewAccess {
         let window = self.take_emptied_window().map(|window| Window {
             map: RevokedInChild::of(window.map),
             start: window.start,
-            permit: window.permit,
         });
-        let idle = Idle {
-            file: RevokedInChild::of(file),
-            window,
-            _counted: Counted::new(),
-        };
-        // An older spare is closed after the lock is released.
-        let older = spare.0.lock().replace(idle);
-        drop(older);
+        let file = RevokedInChild::of(file);
+        spare.fill(Idle { file, window });
     }
 }

@@ -6,7 +6,8 @@ use std::sync::atomic::{Ordering, fence};
 
 use memmap2::{MmapOptions, MmapRaw};
 
-use super::mapping::Permit;
+use super::mapping::MAPPINGS;
+use super::permit::Permit;
 use super::platform::SYNC_COVERS_MAPPINGS;
 use super::revoked::RevokedInChild;
 use crate::types::to_usize;
@@ -63,7 +64,7 @@ impl Window {
     fn move_to(&mut self, file: &fs::File, position: u64) {
         let start = position - position % WINDOW_BYTES;
         (self.range, self.map) = (start..start + WINDOW_BYTES, None);
-        let permit = Permit::take().filter(|_| SYNC_COVERS_MAPPINGS);
+        let permit = MAPPINGS.take().filter(|_| SYNC_COVERS_MAPPINGS);
         self.map = permit.and_then(|permit| {
             let mut options = MmapOptions::new();
             options.offset(start).len(to_usize(WINDOW_BYTES));

@@ -223,6 +223,8 @@ impl Segment {
     pub fn sync_index_files(&self) -> Result<()> {
         self.sync_index_file(SegmentFileKind::OffsetIndex)?;
         self.sync_index_file(SegmentFileKind::TimeIndex)?;
+        // If the pool has failed to sync the file that is kept open, closing it passes that failure to the next sync.
+        self.close_txn_index();
         self.sync_index_file(SegmentFileKind::TxnIndex)
     }
 

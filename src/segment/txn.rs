@@ -10,6 +10,7 @@ use super::Segment;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
 use crate::format::txn_index::{self, AbortedTxn, ENTRY_BYTES};
+use crate::io::permit::{Permit, Permits};
 use crate::io::{File, OpenMode, exists, open_bounded};
 use crate::types::{Offset, to_usize};
 
@@ -18,13 +19,17 @@ const ALWAYS_ALLOWED_BYTES: u64 = 1 << 20;
 /// The number of bytes that are read at a time. It is a multiple of the entry size.
 const PIECE_BYTES: usize = 4096 * ENTRY_BYTES;
 
+/// Limits the files that stay open between aborts. They share the pool with the `.log` files, which would otherwise have to be synced and
+/// closed if many partitions abort.
+static KEPT_FILES: Permits = Permits::new(8);
+
 /// What a segment keeps of its transaction index.
 #[derive(Debug, Default)]
 pub(super) struct TxnIndex {
     /// All whole entries of the file, in the order of their markers. They are read on first use.
     pub(super) entries: Option<Arc<Vec<AbortedTxn>>>,
-    /// The file stays open between the aborts of an active segment.
-    file: Option<Arc<dyn File>>,
+    /// The file may stay open between the aborts of an active segment.
+    file: Option<(Arc<dyn File>, Permit)>,
 }
 
 impl TxnIndex {
@@ -94,14 +99,14 @@ impl Segment {
         Err(Error::new(ErrorKind::CorruptIndex, text).in_file(&path))
     }
 
-    /// Appends an entry, and creates the file if necessary. The file stays open until [`Self::close_txn_index`].
+    /// Appends an entry, and creates the file if necessary. The file may stay open until [`Self::close_txn_index`].
     pub fn append_aborted(&self, txn: &AbortedTxn) -> Result<()> {
         let mut entries = self.aborted_txns()?;
         // The lock is held during the write, so that no reader sees half an entry. After a failure the file is read again.
         let mut index = self.txn_index.lock();
-        let file = match std::mem::take(&mut *index).file {
-            Some(file) => file,
-            None => self.create_txn_index()?,
+        let (file, permit) = match std::mem::take(&mut *index).file {
+            Some((file, permit)) => (file, Some(permit)),
+            None => (self.create_txn_index()?, KEPT_FILES.take()),
         };
         // This overwrites a partial entry at the end of the file.
         file.write_at(&txn.encode(), (entries.len() * ENTRY_BYTES) as u64)?;
@@ -113,7 +118,7 @@ impl Segment {
             Arc::make_mut(&mut entries).push(*txn);
             *index = TxnIndex {
                 entries: Some(entries),
-                file: Some(file),
+                file: permit.map(|permit| (file, permit)),
             };
         }
         Ok(())

@@ -149,6 +149,7 @@ fn one_bad_buffer_or_option_appends_none_of_them() {
         (pack(&[]), KLOG_ERR_INVALID_ARGUMENT),
         (good[..good.len() - 8].to_vec(), KLOG_ERR_INVALID_ARGUMENT),
         (Vec::new(), KLOG_ERR_INVALID_ARGUMENT),
+        (good.repeat(2), KLOG_ERR_INVALID_ARGUMENT),
     ] {
         let packed = [good.clone(), second].concat();
         refused(status, "", |e| {
@@ -171,7 +172,7 @@ fn one_bad_buffer_or_option_appends_none_of_them() {
         append_each(t, &packed, &options, &mut results[..0], e)
     });
     results[1].struct_size = 0;
-    refused(KLOG_ERR_ABI, "struct_size", |e| {
+    refused(KLOG_ERR_STRUCT_SIZE, "struct_size", |e| {
         append_each(t, &packed, &options, &mut results, e)
     });
     assert_eq!(end_offset(t), 0);

@@ -96,7 +96,7 @@ pub struct klog_view_info {
     /// Where the bytes begin in the segment file, for sendfile.
     pub position: u64,
     /// Descriptor of the segment file, or -1 if the view is empty. The view owns it: do not close it or write to it.
-    /// It has its own file position, unless the process can no longer open the file.
+    /// It has its own file position, unless the process can no longer open the file. Seek before you use that position.
     pub fd: i32,
     /// Reserved; must be 0.
     pub reserved0: u32,

@@ -216,10 +216,17 @@ impl Log {
         for _ in 0..count {
             builder.clear();
             add_records(builder)?;
-            let (batch, header, time) = self.encode(builder, options, &config, now)?;
+            // The caller repeats a rejected batch alone, and it is counted then.
+            let (batch, header, time) = encode_batch(builder, options, &config, now, |_, _| ())?;
             bytes.extend_from_slice(batch);
             headers.push(header);
             log_append_time = time;
+        }
+        // One write is never divided between segments. A small limit would then delete far more than it must.
+        let limit = self.budget().map_or(u64::MAX, |budget| budget.limit);
+        if count > 1 && bytes.len() as u64 > limit / 64 {
+            let text = "the batches exceed a 64th of the directory's limit; append fewer at a time";
+            return Err(Error::new(ErrorKind::RecordListTooLarge, text));
         }
         let incoming = Incoming::Assigned {
             bytes: &mut bytes,
@@ -492,36 +499,8 @@ impl Log {
         config: &LogConfig,
         now: TimestampMs,
     ) -> Result<(&'b mut [u8], BatchHeader, TimestampMs)> {
-        validation::check_built(builder, config, now)
-            .inspect_err(|e| self.counters.refused(e, 0))?;
-        let log_append_time =
-            (config.timestamp_type == TimestampType::LogAppendTime).then_some(now);
-        let topic_codec = validation::target_codec(config.compression, Codec::None);
-        let codec = options.codec.unwrap_or(topic_codec);
-        let mut level = options.level;
-        // The topic's compression level applies only to the topic's codec.
-        if level.is_none() && codec == topic_codec {
-            level = config.compression_level();
-        }
-        let mut batch = BatchOptions {
-            codec,
-            level,
-            log_append_time,
-            ..BatchOptions::default()
-        };
-        if let Some(producer) = options.producer {
-            check_producer_stamp(&producer)?;
-            batch.producer_id = producer.id;
-            batch.producer_epoch = producer.epoch;
-            batch.base_sequence = producer.base_sequence;
-            batch.transactional = producer.is_transactional;
-        }
-        let bytes = builder.finish(&batch)?;
-        let header = *Batch::new(bytes)?.header();
-        let size_bytes = u64::from(header.size_bytes);
-        validation::ensure_batch_size(header.size_bytes, config.max_message_bytes)
-            .inspect_err(|e| self.counters.refused(e, size_bytes))?;
-        Ok((bytes, header, log_append_time.unwrap_or(TimestampMs::NONE)))
+        let count = |error: &Error, bytes| self.counters.refused(error, bytes);
+        encode_batch(builder, options, config, now, count)
     }
 
     /// Whether the topic's configuration compresses the records that are appended.
@@ -581,4 +560,44 @@ fn check_producer_stamp(producer: &ProducerStamp) -> Result<()> {
         "producer {}, epoch {}, base sequence {}: none may be negative",
         producer.id, producer.epoch, producer.base_sequence
     )))
+}
+
+/// As [`Log::encode`]. `on_refusal` gets the error and the size of a batch that is invalid or too large.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "it is on the path of every append")]
+fn encode_batch<'b>(
+    builder: &'b mut BatchBuilder,
+    options: &AppendOptions,
+    config: &LogConfig,
+    now: TimestampMs,
+    on_refusal: impl Fn(&Error, u64),
+) -> Result<(&'b mut [u8], BatchHeader, TimestampMs)> {
+    validation::check_built(builder, config, now).inspect_err(|e| on_refusal(e, 0))?;
+    let log_append_time = (config.timestamp_type == TimestampType::LogAppendTime).then_some(now);
+    let topic_codec = validation::target_codec(config.compression, Codec::None);
+    let codec = options.codec.unwrap_or(topic_codec);
+    let mut level = options.level;
+    // The topic's compression level applies only to the topic's codec.
+    if level.is_none() && codec == topic_codec {
+        level = config.compression_level();
+    }
+    let mut batch = BatchOptions {
+        codec,
+        level,
+        log_append_time,
+        ..BatchOptions::default()
+    };
+    if let Some(producer) = options.producer {
+        check_producer_stamp(&producer)?;
+        batch.producer_id = producer.id;
+        batch.producer_epoch = producer.epoch;
+        batch.base_sequence = producer.base_sequence;
+        batch.transactional = producer.is_transactional;
+    }
+    let bytes = builder.finish(&batch)?;
+    let header = *Batch::new(bytes)?.header();
+    let size_bytes = u64::from(header.size_bytes);
+    validation::ensure_batch_size(header.size_bytes, config.max_message_bytes)
+        .inspect_err(|e| on_refusal(e, size_bytes))?;
+    Ok((bytes, header, log_append_time.unwrap_or(TimestampMs::NONE)))
 }

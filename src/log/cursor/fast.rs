@@ -272,12 +272,14 @@ impl Cursor {
         max: usize,
         allows_in_place: bool,
     ) -> Result<Option<Taken>> {
+        // This is read before the check for missed tombstones, so that it covers every later rewrite.
+        let rewrites = self.log.published.rewrite_count();
         // What a read in place cannot use must be read again. So it is tried only after a call that it would have served.
         if let Some(last) = self.last_packed.take()
             && allows_in_place
             && self.next_batch_at >= self.filled
             && self.begin_plain_call()?
-            && let Some(taken) = self.read_in_place(writer, max, last)
+            && let Some(taken) = self.read_in_place(writer, max, last, rewrites)
         {
             return Ok(Some(taken));
         }
@@ -293,6 +295,7 @@ impl Cursor {
         writer: &mut PackedWriter<'_>,
         max: usize,
         last: Taken,
+        rewrites: u64,
     ) -> Option<Taken> {
         let space = writer.space_for_stored(
             last.bytes.div_ceil(last.batches),
@@ -304,7 +307,6 @@ impl Cursor {
             isolation: self.options.isolation,
             ..ReadOptions::default()
         };
-        let rewrites = self.log.published.rewrite_count();
         let read = self.log.read(self.next, space, &options).ok()?;
         if self.log.refresher.is_some() {
             self.log.refresh_if_overwritten().ok()?;

@@ -132,8 +132,22 @@ fn an_abort_and_a_committed_get_read_no_earlier_aborts() {
     };
     (1..1000).for_each(abort_and_get);
     let (done, ()) = disk.count(|| (1000..1010).for_each(abort_and_get));
-    assert!(done.opens == 0 && done.bytes_read <= 20_000, "{done}");
+    assert!(done.opens <= 10 && done.bytes_read <= 20_000, "{done}");
     assert_eq!(aborted(&log).len(), 1009);
+}
+
+#[test]
+fn aborts_in_many_partitions_keep_few_files_open() {
+    let disk = Disk::new(MIB);
+    let manager = disk.open();
+    for n in 0..50 {
+        let name = TopicPartition::new("t", n);
+        let log = manager.get_or_create_log(&name, &CreateOptions::default());
+        let log = log.unwrap();
+        step("T 8/0 0+1").append(&log).unwrap();
+        step("A 8/0 0").append(&log).unwrap();
+    }
+    assert!(disk.count_open("txnindex") <= 8);
 }
 
 #[test]

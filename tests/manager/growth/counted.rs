@@ -169,6 +169,12 @@ impl Disk {
         .unwrap()
     }
 
+    pub(crate) fn count_open(&self, extension: &str) -> usize {
+        let mut files = self.fs.open_files();
+        files.retain(|path| path.extension() == Some(extension.as_ref()));
+        files.len()
+    }
+
     /// What the work does to the disk.
     pub(crate) fn count<T>(&self, work: impl FnOnce() -> T) -> (Done, T) {
         self.fs.start_trace();
