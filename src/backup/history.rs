@@ -325,6 +325,15 @@ impl Stager<'_> {
         if !history.only_expires {
             from = from.max(log.start_offset());
             (pieces, corruption) = read_pieces(log, from)?;
+            // An earlier update has ended at this corrupt range. It becomes a gap, or the source would delete the intact records after it too.
+            if held.is_some()
+                && pieces.is_empty()
+                && let Some(resume) = corruption.as_ref().and_then(Error::resume_offset)
+                && Offset(resume) < log.end_offset()
+            {
+                from = Offset(resume);
+                (pieces, corruption) = read_pieces(log, from)?;
+            }
         }
         let mut end = pieces.last().map_or(from, |last| last.offsets.end);
         if corruption.is_none() && !history.only_expires {

@@ -12,7 +12,7 @@ use crate::log::{DirHealth, Log, LogInfo, Shutdown};
 use crate::types::{Offset, TopicPartition};
 
 /// Loads the log in `dir` from a recovery point after such a shutdown, and closes it. Fails if it ends before `offsets` does.
-/// With `skips_synced`, the batches below that point are not read again.
+/// In a history, most batches below that point are not read again.
 pub(super) fn build_indexes(
     fs: &Arc<dyn FileSystem>,
     dir: &Path,
@@ -20,11 +20,13 @@ pub(super) fn build_indexes(
     config: &Arc<LogConfig>,
     offsets: Range<Offset>,
     (recovery_point, shutdown): (Offset, Shutdown),
-    skips_synced: bool,
+    is_history: bool,
 ) -> Result<LogInfo> {
     let mut health = DirHealth::new(dir.parent().unwrap_or(dir).to_path_buf());
-    if skips_synced {
+    if is_history {
         health.leave_verifying_to_caller();
+        // No source has its old records any more.
+        health.keep_corrupt_logs();
     }
     let (place, mut options) = loading(Arc::clone(fs), health, dir, partition, config);
     options.recovery_point = recovery_point;

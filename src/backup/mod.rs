@@ -567,8 +567,8 @@ impl<'a> Run<'a> {
                 }
                 for Range { start, end } in &staged.missed {
                     let text = format!(
-                        "the history lacks offsets {start}..{}, which the source deleted before they were copied; copy more often, or \
-                         list the copy's group in klog.retention.groups",
+                        "the history lacks offsets {start}..{}, which are corrupt in the source, or which it deleted before they \
+                         were copied; against that, copy more often, or list the copy's group in klog.retention.groups",
                         *end + -1
                     );
                     let error = Error::new(ErrorKind::OffsetOutOfRange, text);

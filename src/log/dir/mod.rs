@@ -182,6 +182,13 @@ impl DirHealth {
         }
     }
 
+    /// Makes loading fail at corrupt records that were synced, instead of truncating the log. It has no effect on a directory of a manager.
+    pub(crate) fn keep_corrupt_logs(&mut self) {
+        if let Some(shared) = Arc::get_mut(&mut self.shared) {
+            shared.corruption.stated = None;
+        }
+    }
+
     /// Creates the state of an online directory of a manager.
     pub(crate) fn watched(path: PathBuf, shared: Arc<Shared>) -> Self {
         Self {

@@ -476,6 +476,47 @@ fn a_compacted_log_follows_its_source() {
     assert_eq!(offsets(&log(&reader, "table-0"), 0), [4]);
 }
 
+/// Changes the last byte of the value `v3`, which is in the first segment.
+fn corrupt_offset_3(disk: &SimFs, dir: &str) {
+    let path = Path::new(dir).join("t-0/00000000000000000000.log");
+    let content = klog::unstable::io::read_file(disk, &path).unwrap().unwrap();
+    let at = content.windows(3).position(|bytes| bytes == b"v3\0");
+    let file = disk.open(&path, OpenMode::ReadWrite).unwrap();
+    file.write_at(b"x", at.unwrap() as u64 + 1).unwrap();
+}
+
+#[test]
+fn a_corrupt_batch_of_the_source_becomes_a_gap() {
+    let disk = SimFs::new();
+    let manager = open(&disk, "/data", &[]);
+    fill(&t0(&manager), 6);
+    t0(&manager).roll().unwrap();
+    fill(&t0(&manager), 2);
+    manager.flush_all().unwrap();
+    corrupt_offset_3(&disk, "/data");
+    let stopped = failures(update(&disk, FOREVER));
+    assert!(stopped[0].1.contains("ends at offset 3"), "{stopped:?}");
+    let passed = failures(update(&disk, None));
+    assert!(passed[0].1.contains("offsets 3..3"), "{passed:?}");
+    must_update(&disk, None);
+    assert_eq!(kept(&disk), [0, 1, 2, 4, 5, 6, 7]);
+}
+
+#[test]
+fn an_update_keeps_the_records_after_a_corrupt_batch_of_the_history() {
+    let disk = SimFs::new();
+    let manager = open(&disk, "/data", &[]);
+    fill(&t0(&manager), 500);
+    must_update(&disk, FOREVER);
+    corrupt_offset_3(&disk, "/history");
+    let path = Path::new("/history/t-0/00000000000000000000.log");
+    let before = disk.stat(path).unwrap().len;
+    fill(&t0(&manager), 2);
+    let refused = failures(update(&disk, None));
+    assert!(refused[0].1.contains("klog repair"), "{refused:?}");
+    assert!(disk.stat(path).unwrap().len >= before);
+}
+
 #[test]
 fn missed_records_fail_one_update() {
     let disk = SimFs::new();
