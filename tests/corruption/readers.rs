@@ -117,6 +117,45 @@ fn a_batch_with_a_wrong_size_and_a_wrong_body_costs_only_its_own_records() {
 }
 
 #[test]
+fn a_reader_does_not_pass_a_segment_that_was_rolled_and_lost_since_its_last_refresh() {
+    let home = Home::new().with_klog_defaults();
+    let owner = home.open();
+    let log = t0(&owner);
+    fill(&log, 2);
+    let reader = home.follow();
+    for _ in 0..2 {
+        log.roll().unwrap();
+        fill(&log, 2);
+    }
+    owner.close().unwrap();
+    home.remove("2.log");
+    let followed = t0(&reader);
+    let failure = reader.refresh_log(&followed).err();
+    let failure = failure.or_else(|| scan(&followed, 0).into_iter().find_map(Result::err));
+    assert!(failure.unwrap().to_string().contains("offsets 2..3"));
+}
+
+#[test]
+fn a_group_is_not_sent_back_by_a_corrupt_batch_that_it_has_passed() {
+    let home = Home::new().with_klog_defaults();
+    let owner = home.open();
+    fill(&t0(&owner), 5);
+    owner.flush_all().unwrap();
+    owner.checkpoint().unwrap();
+    let commit_end = || {
+        let consumer = klog::Manager::open_consumer(home.options()).unwrap();
+        let (log, synced) = (t0(&consumer), klog::WriteDurability::Synced);
+        let committed = consumer.commit_offset(&log, "g", log.end_offset(), synced);
+        committed.map(|()| log.end_offset().0).unwrap()
+    };
+    assert_eq!(commit_end(), 5);
+    home.flip("0.log", 3 * 72 + 65);
+    assert_eq!(commit_end(), 3);
+    let position = owner.committed_offset(&t0(&owner), "g").unwrap();
+    assert_eq!(position, Some(klog::Offset(5)));
+}
+
+#[test]
 fn a_refresh_reports_corruption_in_what_the_owner_appended() {
     let home = Home::new();
     let owner = home.open();

@@ -142,7 +142,8 @@ impl Listing {
     }
 
     /// Whether a closed segment that is missing from the later listing `now` may be lost, and not deleted. That is so if the manifest still
-    /// has it, because the owner removes a segment from the manifest before it deletes it.
+    /// has it, because the owner removes a segment from the manifest before it deletes it. That includes a segment which was both rolled
+    /// and removed between the two listings.
     pub(super) fn may_have_lost(
         &self,
         now: &Self,
@@ -151,7 +152,12 @@ impl Listing {
         dir: &Path,
     ) -> Result<bool> {
         let gone = self.missing_from(now, active);
-        if gone.is_empty() {
+        let last = now
+            .logs
+            .keys()
+            .next_back()
+            .map_or(active, |last| active.max(*last));
+        if gone.is_empty() && last == active {
             return Ok(false);
         }
         let mut manifest = manifest_file::read(fs, dir)?;
@@ -162,7 +168,8 @@ impl Listing {
             manifest.segments.contains_key(base)
                 || manifest.lost.iter().any(|lost| lost.offsets.contains(base))
         };
-        Ok(gone.iter().any(is_known))
+        let mut rolled = manifest.segments.range(active..last);
+        Ok(gone.iter().any(is_known) || rolled.any(|(&base, _)| now.log(base).is_none()))
     }
 
     /// Whether another file now has the name of one of these segments.

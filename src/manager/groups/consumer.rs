@@ -155,6 +155,13 @@ impl Groups {
         {
             return Err(out_of_range(log, group, offset));
         }
+        // A log that seems to end at a corrupt batch also lowers a later position to that end. Storing it would repeat records.
+        if offset == Some(end)
+            && log.published().check_not_blocked().is_err()
+            && self.committed_offset(log, group)? == offset
+        {
+            return Ok(());
+        }
         self.with_file(consumer, claim, log, group, |file| {
             // The commit's time depends on the owner's latest removal of tombstones. The owner records a removal by replacing a file, so it
             // is read again only if the directory has changed.
