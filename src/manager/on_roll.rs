@@ -87,6 +87,10 @@ impl OnRoll {
         log.link_listener(self.clone());
         if is_loaded {
             self.unopened.lock().insert(log.partition().clone());
+            // Short runs may each append to another log. Their segments must still close before the limit is reached.
+            if has_active_records(log) && !log.config().cleanup_policy.compact {
+                log.dir_health().space().add_active_log();
+            }
         }
     }
 
@@ -214,6 +218,10 @@ impl OnRoll {
     }
 }
 
+pub(super) fn has_active_records(log: &Log) -> bool {
+    log.ends().0.segment_base < log.end_offset()
+}
+
 /// Whether the log has only deleted records.
 fn is_emptied(log: &Log) -> bool {
     log.start_offset() == log.end_offset() && log.size_bytes() > 0
@@ -222,7 +230,8 @@ fn is_emptied(log: &Log) -> bool {
 impl LogListener for OnRoll {
     fn before_first_append(&self, log: &Log) {
         self.opened(log);
-        if !log.config().cleanup_policy.compact {
+        // A log with such records was counted when it was loaded.
+        if !has_active_records(log) && !log.config().cleanup_policy.compact {
             log.dir_health().space().add_active_log();
         }
     }

@@ -7,7 +7,7 @@ use klog::{AppendOptions, Background, BatchBuilder, Log, ProducerId, ProducerSta
 
 use crate::guarantees::{LIMIT, limited, partitions, put};
 use crate::limits::{commit, disk, du};
-use crate::machine::open;
+use crate::machine::{HOUR, open};
 
 const RECORD_BYTES: usize = 2000;
 
@@ -51,6 +51,70 @@ fn every_partition_closes_a_segment_before_the_first_refusal() {
 }
 
 #[test]
+fn short_runs_that_each_append_to_one_partition_close_segments_before_a_refusal() {
+    let (home, disk) = (limited(("klog.on.full", "refuse")), disk());
+    for run in 0.. {
+        let manager = open(&home, &disk);
+        let logs = partitions(&manager, 20);
+        if (0..50).any(|_| put(&logs[run % 20], 0, RECORD_BYTES).is_err()) {
+            assert!(logs.iter().all(|log| log.segments().len() > 1));
+            return;
+        }
+        manager.close().unwrap();
+    }
+}
+
+#[test]
+fn records_from_a_clock_that_was_ahead_go_before_newer_ones() {
+    let home = limited(("klog.on.full", "delete"));
+    let manager = open(&home, &disk());
+    let logs = partitions(&manager, 2);
+    for (log, step_ms) in logs.iter().zip([720 * HOUR, -720 * HOUR]) {
+        home.clock.advance(step_ms);
+        for _ in 0..8000 {
+            home.clock.advance(1);
+            put(log, 0, RECORD_BYTES).unwrap();
+        }
+    }
+    assert_eq!(kept(&logs[0]), 0);
+    assert!(kept(&logs[1]) > 2500, "{}", kept(&logs[1]));
+}
+
+/// Appends the first batch of the producer 7, and returns its offset.
+fn produce(log: &Log) -> i64 {
+    let options = AppendOptions {
+        producer: Some(ProducerStamp {
+            id: ProducerId(7),
+            epoch: 0,
+            base_sequence: 0,
+            is_transactional: false,
+        }),
+        ..AppendOptions::default()
+    };
+    let mut builder = BatchBuilder::new();
+    builder.push(log.now(), None, None, [].into_iter()).unwrap();
+    log.append(&mut builder, &options).unwrap().first_offset.0
+}
+
+#[test]
+fn a_retry_is_recognized_after_a_split_has_deleted_its_batch_and_a_kill() {
+    let (home, disk) = (limited(("klog.on.full", "delete")), disk());
+    let manager = open(&home, &disk);
+    let logs = partitions(&manager, 2);
+    assert_eq!(produce(&logs[0]), 0);
+    for _ in 0..200 {
+        home.clock.advance(1);
+        put(&logs[0], 0, RECORD_BYTES).unwrap();
+    }
+    while logs[0].start_offset().0 == 0 {
+        put(&logs[1], 0, RECORD_BYTES).unwrap();
+    }
+    assert!(kept(&logs[0]) > 0, "its only segment was not split");
+    let recovered = open(&home, &disk.after_kill());
+    assert_eq!(produce(&partitions(&recovered, 1)[0]), 0);
+}
+
+#[test]
 fn one_busy_partition_among_many_has_large_segments() {
     for rule in ["refuse", "delete"] {
         let manager = open(&limited(("klog.on.full", rule)), &disk());
@@ -73,18 +137,7 @@ fn a_producer_in_each_partition_costs_no_checkpoint_at_the_limit() {
     let manager = open(&limited(("klog.on.full", "delete")), &disk);
     let logs = partitions(&manager, 16);
     for log in &logs {
-        let options = AppendOptions {
-            producer: Some(ProducerStamp {
-                id: ProducerId(7),
-                epoch: 0,
-                base_sequence: 0,
-                is_transactional: false,
-            }),
-            ..AppendOptions::default()
-        };
-        let mut builder = BatchBuilder::new();
-        builder.push(log.now(), None, None, [].into_iter()).unwrap();
-        log.append(&mut builder, &options).unwrap();
+        produce(log);
     }
     disk.start_trace();
     for log in logs.iter().cycle().take(6000) {

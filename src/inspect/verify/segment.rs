@@ -16,7 +16,7 @@ use crate::format::check::Defect;
 use crate::format::codec::Decompressor;
 use crate::format::control::{self, ABORT, COMMIT};
 use crate::format::decoder::RecordDecoder;
-use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
+use crate::format::names::{CLUSTER_METADATA_TOPIC, FileState, SegmentFile, SegmentFileKind};
 use crate::format::roll_marker;
 use crate::format::writer_history::WriterHistory;
 use crate::format::{legacy, log_properties, writer_history};
@@ -154,7 +154,10 @@ pub(super) fn check(
         // One that replaced segments may have been interrupted before it wrote its checkpoint.
         let is_compacted = walk.cleaned_upto >= Offset::ZERO;
         let is_known = walk.known.lost.iter().any(|lost| lost.offsets.end == base);
-        if base > walk.cleaned_upto.max(walk.log_start) && !is_known {
+        // Recovery completes an interrupted split, whose later part has the missing records.
+        let swap = SegmentFile::live(walk.expected, SegmentFileKind::Log).in_state(FileState::Swap);
+        let is_swapped = exists(fs, &dir.join(swap.name()))?;
+        if base > walk.cleaned_upto.max(walk.log_start) && !is_known && !is_swapped {
             let is_legal = walk.has_gaps
                 || is_far
                 || is_compacted

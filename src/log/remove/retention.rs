@@ -13,6 +13,14 @@ use crate::types::{Offset, TimestampMs};
 /// A timestamp must be at least this far ahead of the clock to be blamed on a wrong clock. A nearer one soon expires normally.
 const CLOCK_ERROR_MS_MIN: i64 = 3_600_000;
 
+impl LogConfig {
+    /// A segment with a later timestamp than this is future-dated.
+    pub(crate) fn latest_plausible(&self, now: TimestampMs) -> TimestampMs {
+        let ahead_ms = self.timestamp_after_max_ms.max(CLOCK_ERROR_MS_MIN);
+        TimestampMs(now.0.saturating_add(ahead_ms))
+    }
+}
+
 impl Remover {
     /// Returns what retention may delete under `config`. The two closures return the [`LogFacts`] of their names.
     pub(crate) fn retention_verdict(
@@ -124,10 +132,7 @@ fn read_ages(
     age_max_ms: i64,
 ) -> Result<()> {
     let has_expired = |time: TimestampMs| now.0.wrapping_sub(time.0) > age_max_ms;
-    // A segment with a later timestamp than this is future-dated.
-    let latest_ms = now
-        .0
-        .saturating_add(config.timestamp_after_max_ms.max(CLOCK_ERROR_MS_MIN));
+    let latest_ms = config.latest_plausible(now).0;
     // The positions of the future-dated segments in `ages`, and their bytes less those of the expired segments after them.
     let mut future_dated = Vec::new();
     let mut unmatched_bytes = 0;

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use super::tombstones::TombstoneCount;
 use crate::error::Result;
 use crate::log::Log;
+use crate::manager::on_roll::has_active_records;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// How long the finding that a pass or a split would free nothing stays valid. Even an unchanged log can shrink later, because its
@@ -76,7 +77,7 @@ impl Memory {
     }
 
     /// Whether the log is still being written: some of the last `bytes` that were appended to any log went to this one. Also adds the log's
-    /// appends since the last call to the totals.
+    /// appends since the last call to the totals. Records in a loaded active segment count as appended when the manager was opened.
     pub(super) fn is_active(&mut self, log: &Arc<Log>, bytes: u64) -> bool {
         let appended = log.counts().bytes_in;
         let known = self.of(log);
@@ -87,7 +88,7 @@ impl Memory {
             let known = self.of(log);
             (known.appended, known.total_at_last_append) = (appended, total_at_last_append);
         }
-        appended > 0 && self.appended - total_at_last_append <= bytes
+        (appended > 0 || has_active_records(log)) && self.appended - total_at_last_append <= bytes
     }
 }
 

@@ -372,7 +372,9 @@ impl Reclaim {
         let has_limit =
             counts_only_records || log.budget().is_some() || config.rules.frees_space_on_full_disk;
         // `follows_rule_of` is true for a log whose retention runs at each roll anyway (the rule `retains_on_roll`).
-        if has_limit || self.on_roll.follows_rule_of(log) {
+        // The program may yet open the log with a longer retention, so only a write that needs the space expires it.
+        let may_wait = call.is_ahead && self.on_roll.is_unopened(log);
+        if has_limit && !may_wait || self.on_roll.follows_rule_of(log) {
             survey.find_expired()?;
         }
         if has_limit {

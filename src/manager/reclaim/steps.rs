@@ -84,7 +84,14 @@ impl Reclaim {
                         memory.of(log).note_corrupt(base);
                         Ok(true)
                     }
-                    split => split.map(|()| bytes() < before),
+                    Err(e) => Err(e),
+                    Ok(()) => {
+                        let is_split = bytes() < before;
+                        // The new segment has no snapshot, from which recovery could learn of the producers in the part before it.
+                        drop(work);
+                        log.spilling(|| self.checkpoint_producers(log))?;
+                        Ok(is_split)
+                    }
                 }
             }
             Step::Compact => {
@@ -115,20 +122,26 @@ impl Reclaim {
     pub(super) fn drop_snapshots(&self, log: &Log) -> Result<()> {
         log.spilling(|| {
             let base = log.sync_closed_segments()?;
-            // If the log has any producer, checkpoint its recovery point first. A recovery from an older one would forget the producers
-            // whose batches are deleted.
-            if let Some(dir) = self.dirs.of(log)
-                && !log.producers_after(None, 1).is_empty()
-            {
-                let _no_swap = self.registry.block_swaps();
-                self.context.check_open()?;
-                self.context
-                    .essential(|| self.dirs.checkpoint(dir, Urgency::Now))?;
-                // A program that never calls `tick` expires producers nowhere else.
-                log.expire_producers()?;
-            }
+            self.checkpoint_producers(log)?;
             log.remove_snapshots_before(base)
         })
+    }
+
+    /// If the log has any producer, checkpoints a recovery point at its active segment. A recovery from an older one would need the
+    /// snapshot of the first segment, for the producers whose batches are deleted.
+    fn checkpoint_producers(&self, log: &Log) -> Result<()> {
+        if let Some(dir) = self.dirs.of(log)
+            && !log.producers_after(None, 1).is_empty()
+        {
+            log.sync_closed_segments()?;
+            let _no_swap = self.registry.block_swaps();
+            self.context.check_open()?;
+            self.context
+                .essential(|| self.dirs.checkpoint(dir, Urgency::Now))?;
+            // A program that never calls `tick` expires producers nowhere else.
+            log.expire_producers()?;
+        }
+        Ok(())
     }
 
     /// Compacts a table, and records in `memory` what that has freed and whether another pass can free more.

@@ -103,12 +103,13 @@ impl<'a> Survey<'a> {
         };
         self.state.spent_below = consumed.min(self.log.high_watermark());
         let spent = self.state.below(self.state.spent_below).len();
+        let latest = self.config.latest_plausible(self.log.now());
         let states = self.state.segments.iter_mut().take(spent);
         for (state, segment) in states.zip(self.segments.iter()) {
             // Deleted records have no age, and go before all others.
             if state.end > self.log.start_offset() {
                 let last = unless_corrupt(segment.largest_timestamp().map(Some))?;
-                state.times.1 = last.unwrap_or(TimestampMs::NONE).0;
+                state.times.1 = order_of(last.unwrap_or(TimestampMs::NONE), latest);
             }
         }
         Ok(())
@@ -125,6 +126,7 @@ impl<'a> Survey<'a> {
         }
         self.state.spent_bytes = self.spent_bytes()?;
         let mut remaining_bytes = self.state.bytes();
+        let latest = self.config.latest_plausible(self.log.now());
         let states = self.state.segments.iter_mut();
         for (nth, (state, segment)) in states.zip(self.segments.iter()).enumerate() {
             // The planner may want to split an oversized segment, a first segment that starts with spent records, or a segment with most of
@@ -146,7 +148,7 @@ impl<'a> Survey<'a> {
                     None
                 };
                 let first = first.filter(|first| first.is_some()).unwrap_or(last);
-                state.times = (first.0, last.0);
+                state.times = (order_of(first, latest), order_of(last, latest));
             }
         }
         Ok(())
@@ -284,6 +286,16 @@ pub(crate) fn why_records_stay(log: &Log, broker: &BrokerConfig) -> Result<Strin
 /// What keeps the records that compaction leaves.
 fn keeper_of_latest(log: &Log) -> Keeper {
     StoreKeeper::of_latest(log).map_or(Keeper::LatestValues, Keeper::Store)
+}
+
+/// The place of a timestamp in the order of deletion. One after `latest` is from a wrong clock, and was written before that was corrected.
+/// So those come first, in their own order.
+fn order_of(time: TimestampMs, latest: TimestampMs) -> i64 {
+    if time > latest {
+        time.0.saturating_add(i64::MIN)
+    } else {
+        time.0
+    }
 }
 
 /// Turns corruption into `None`. Corruption only rules out a split. The segment can still be deleted.

@@ -106,9 +106,16 @@ pub(super) fn at_limit(state: &State, usage: Usage, request: &Request) -> Plan {
 /// Plans for a directory that appends have brought close to `klog.dir.max.bytes`. The steps that only avoid a refusal are left out.
 pub(super) fn ahead_of_writers(state: &State, usage: Usage, request: &Request) -> Plan {
     let planner = Planner::new(state, usage, request);
-    let ordinary = &Planner::STEPS[..Planner::ORDINARY_STEPS];
-    let plan = ordinary.iter().find_map(|step| step(&planner));
-    plan.unwrap_or(Plan::Refuse(String::new()))
+    // No write needs this space yet, so it is not worth most of a small ring, or the copy of a move that may be resumed.
+    let is_ring_large = planner.deletable() >= 4 * planner.gap;
+    let count = Planner::LOSSLESS_STEPS + usize::from(is_ring_large);
+    match Planner::STEPS[..count]
+        .iter()
+        .find_map(|step| step(&planner))
+    {
+        None | Some(Plan::DropFuture) => Plan::Refuse(String::new()),
+        Some(plan) => plan,
+    }
 }
 
 /// The steps that need no space and lose nothing that a reader may still want.
@@ -202,8 +209,8 @@ impl Planner<'_> {
         Self::lend,
     ];
 
-    /// How many steps there are up to `delete_oldest`.
-    const ORDINARY_STEPS: usize = 8;
+    /// How many steps there are before `delete_oldest`.
+    const LOSSLESS_STEPS: usize = 7;
 
     /// Takes the steps that need no space. A little more than the gap saves a plan for each small segment.
     fn free_without_rewrite(&self) -> Option<Plan> {

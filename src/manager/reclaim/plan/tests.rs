@@ -191,3 +191,16 @@ fn each_step_prevents_a_worse_outcome() {
         );
     }
 }
+
+#[test]
+fn ahead_of_the_writers_neither_a_small_ring_nor_the_copy_of_a_move_is_deleted() {
+    let ahead = |all: &Situation| ahead_of_writers(&all.state, all.usage, &all.request);
+    let mut ring = Situation::new(Rank::Plain).log(|log| log.deletable_below = Offset(300));
+    assert!(matches!(ahead(&ring), Plan::Run(_)));
+    ring.state.has_future = true;
+    assert!(matches!(ahead(&ring), Plan::Refuse(_)));
+    ring.state.has_future = false;
+    ring.request = Request::of(SEGMENT_BYTES);
+    assert!(matches!(ahead(&ring), Plan::Refuse(_)));
+    assert_eq!(ring.outcome(None), "DeleteOldest");
+}
