@@ -50,16 +50,18 @@ int main(int argc, char **argv) {
     for (;;) {
         klog_record records[RECORDS_MAX];
         int32_t partitions[RECORDS_MAX];
-        size_t count;
+        size_t count = 0;
         klog_status status = klog_topic_cursor_next(cursor, records, partitions, RECORDS_MAX, &count, -1, (klog_cancel){0}, &err);
-        if (status == KLOG_ERR_OFFSET_OUT_OF_RANGE) { /* Records were deleted before they were read. */
+        if (status != KLOG_OK) {
             fprintf(stderr, "follow: %s\n", err.message);
-        } else {
-            must(status);
         }
         for (size_t n = 0; n < count; n++) {
             print(partitions[n], &records[n]);
         }
+        /* A commit also passes the deleted or corrupt records that an error has reported. */
         must(klog_topic_cursor_commit(cursor, KLOG_DURABILITY_PAGE_CACHE, &err));
+        if (status != KLOG_OK && status != KLOG_ERR_OFFSET_OUT_OF_RANGE) {
+            return 1;
+        }
     }
 }

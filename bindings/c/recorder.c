@@ -28,7 +28,7 @@ int main(int argc, char **argv) {
     options.dirs = (const char **)&argv[1];
     options.dir_count = 1;
     options.flags = KLOG_OPEN_CREATE_DIRS;
-    /* A recorder must keep running, so it gives up its oldest records, and damaged ones. */
+    /* A recorder must keep running, so it gives up its oldest records, and damaged ones that it finds at its start. */
     options.properties = "klog.dir.max.bytes=10000000\n"
                          "klog.on.full=delete\n"
                          "klog.on.corruption=salvage";

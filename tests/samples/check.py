@@ -311,6 +311,20 @@ class Samples(unittest.TestCase):
             self.data = history
             self.assertTrue([text for _, text in self.replay("c", 0)] == lines[:15000] + newest, language)
 
+    def test_a_follower_fails_once_at_a_corrupt_batch_of_an_older_segment(self):
+        for language in LANGUAGES:
+            self.data = self.scratch / language
+            self.run_sample("c", "recorder", self.data, stdin="first\nsecond\nthird\n" + ("x" * 100_000 + "\n") * 20)
+            segment = min(self.data.glob("sample-lines-0/*.log"))
+            segment.write_bytes(segment.read_bytes().replace(b"second", b"sec0nd"))
+            stopped = self.run_sample(language, "follow", self.data, status=1)
+            self.assertEqual(stopped.stdout, "0 0 first\n", language)
+            self.assertIn("offset 1 is unreadable", stopped.stderr)
+            with subprocess.Popen(command(language, "follow", self.data), stdout=subprocess.PIPE, text=True) as follower:
+                line = follower.stdout.readline()
+                follower.kill()
+            self.assertEqual(line, "0 2 third\n", language)
+
     def test_a_killed_recorder_loses_no_appended_line(self):
         self.run_sample("c", "recorder", self.data, stdin="first\n\n")
         expected = ["first", ""]

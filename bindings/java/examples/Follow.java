@@ -35,8 +35,9 @@ public final class Follow {
                 cursor.poll(null).forEach(Follow::print);
             } catch (OffsetOutOfRangeException missed) { // Records were deleted before they were read.
                 System.err.println("follow: " + missed.getMessage());
+            } finally { // This also passes a corrupt batch that an exception has reported.
+                cursor.commit();
             }
-            cursor.commit();
         }
     }
 

@@ -34,7 +34,7 @@ public final class Recorder {
             System.err.println("Usage: Recorder DIR");
             System.exit(2);
         }
-        // A recorder must keep running, so it gives up its oldest records, and damaged ones.
+        // A recorder must keep running, so it gives up its oldest records, and damaged ones that it finds at its start.
         KlogConfig config = KlogConfig.broker()
                 .set("klog.dir.max.bytes", 10_000_000).set("klog.on.full", "delete").set("klog.on.corruption", "salvage");
         KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).createDirs(true).config(config);

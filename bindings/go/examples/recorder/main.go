@@ -30,7 +30,7 @@ func main() {
 }
 
 func run(ctx context.Context, dir string) (err error) {
-	// A recorder must keep running, so it gives up its oldest records, and damaged ones.
+	// A recorder must keep running, so it gives up its oldest records, and damaged ones that it finds at its start.
 	config := klog.Config{"klog.dir.max.bytes": "10000000", "klog.on.full": "delete", "klog.on.corruption": "salvage"}
 	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true, Config: config})
 	if err != nil {
