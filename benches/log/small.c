@@ -140,8 +140,8 @@ static void compare_gets(const char *row, int value_bytes, int compression) {
     fill(&filled, 100, value_bytes, compression);
     for (int round = 0; round < ROUNDS; round++) {
         double klog, bare;
-        MEASURE(klog, GETS, for (long n = 0; n < GETS; n++) get(filled.log, n * SCATTER % (100 * BATCHES), 0));
-        MEASURE(bare, GETS, for (long n = 0; n < GETS; n++) bare_get(&filled, n * SCATTER % (100 * BATCHES)));
+        MEASURE(klog, GETS, for (long n = 0; n < GETS; n++) get(filled.log, n * SCATTER % (100L * BATCHES), 0));
+        MEASURE(bare, GETS, for (long n = 0; n < GETS; n++) bare_get(&filled, n * SCATTER % (100L * BATCHES)));
         print_row(row, klog, bare);
     }
 }

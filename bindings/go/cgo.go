@@ -29,6 +29,10 @@ package klog
 #cgo nocallback klog_log_get_info
 #cgo noescape klog_offset_for_timestamp
 #cgo nocallback klog_offset_for_timestamp
+#cgo noescape klog_offset_for_epoch
+#cgo nocallback klog_offset_for_epoch
+#cgo noescape klog_aborted_txns
+#cgo nocallback klog_aborted_txns
 #cgo noescape klog_flush
 #cgo nocallback klog_flush
 #cgo noescape klog_wait

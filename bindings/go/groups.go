@@ -6,6 +6,7 @@ import "C"
 import (
 	"cmp"
 	"runtime"
+	"slices"
 	"strconv"
 )
 
@@ -83,8 +84,9 @@ func (m *Manager) GroupOffsets() ([]GroupOffset, error) {
 	listed, err := text(func(buf *C.char, size C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
 		return C.klog_group_list(m.c, buf, size, needed, err)
 	})
-	var all []GroupOffset
-	for _, line := range lines(listed) {
+	rows := lines(listed)
+	all := slices.Grow([]GroupOffset(nil), len(rows))
+	for _, line := range rows {
 		of := fields(line)
 		partition, _ := strconv.ParseInt(of[2], 10, 32)
 		offset, _ := strconv.ParseInt(of[3], 10, 64)

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -226,9 +227,11 @@ func (m *Manager) Logs() ([]LogEntry, error) {
 	if err != nil {
 		return nil, err
 	}
-	var all []LogEntry
-	for _, line := range lines(told) {
-		of := append(fields(line), "", "", "", "")
+	rows := lines(told)
+	all := slices.Grow([]LogEntry(nil), len(rows))
+	for _, line := range rows {
+		var of [4]string
+		copy(of[:], fields(line))
 		all = append(all, LogEntry{
 			LogID: logID(of[0]), Dir: of[1], TopicID: of[2],
 			Unmanaged: strings.Contains(of[3], "unmanaged"), Failed: strings.Contains(of[3], "failed"),

@@ -5,6 +5,7 @@ import "C"
 
 import (
 	"runtime"
+	"slices"
 	"time"
 )
 
@@ -114,7 +115,7 @@ func (l *Log) AbortedTransactions(from, upto int64) ([]AbortedTransaction, error
 		if status != C.KLOG_OK {
 			return nil, l.failed(status, &err)
 		}
-		var all []AbortedTransaction
+		all := slices.Grow([]AbortedTransaction(nil), int(needed))
 		for _, c := range buf[:needed] {
 			all = append(all, AbortedTransaction{
 				int64(c.producer_id), int64(c.first_offset), int64(c.last_offset), int64(c.last_stable_offset),

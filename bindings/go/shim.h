@@ -49,6 +49,11 @@ static inline klog_status klog_go_log_get(klog_log log, int64_t offset, uint32_t
     return status;
 }
 
+static inline klog_status klog_go_table_cursor_next(klog_table_cursor cursor, char *buf, size_t cap, klog_table_result *out,
+                                                    klog_error *err) {
+    return klog_table_cursor_next(cursor, buf, cap, NULL, out, err);
+}
+
 static inline klog_status klog_go_table_get(klog_table table, const char *key, size_t key_len, char *buf, size_t cap,
                                             klog_table_result *out, klog_error *err) {
     return klog_table_get(table, key, key_len, buf, cap, NULL, out, err);

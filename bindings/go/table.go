@@ -7,8 +7,8 @@ package klog
 #cgo nocallback klog_go_table_get
 #cgo noescape klog_go_table_append_if
 #cgo nocallback klog_go_table_append_if
-#cgo noescape klog_table_cursor_next
-#cgo nocallback klog_table_cursor_next
+#cgo noescape klog_go_table_cursor_next
+#cgo nocallback klog_go_table_cursor_next
 */
 import "C"
 
@@ -18,7 +18,6 @@ import (
 	"errors"
 	"iter"
 	"runtime"
-	"unsafe"
 )
 
 const (
@@ -74,7 +73,7 @@ func (m *Manager) Table(ctx context.Context, topic string, partition int32, opts
 // Get returns the latest record of a key, or nil if the key has none or a tombstone.
 func (t *Table) Get(key []byte) (*TableRecord, error) {
 	defer runtime.KeepAlive(t)
-	return readTableRecord(func(r *recordReader) C.klog_status {
+	return readTableRecord(new(TableRecord), func(r *recordReader) C.klog_status {
 		return C.klog_go_table_get(t.c, first(key), C.size_t(len(key)), first(r.buf), C.size_t(len(r.buf)), &r.result, &r.err)
 	})
 }
@@ -100,9 +99,10 @@ func (t *Table) All(ctx context.Context) iter.Seq2[TableRecord, error] {
 			return
 		}
 		defer C.klog_table_cursor_close(cursor)
+		var into TableRecord
 		for ctx.Err() == nil {
-			record, failed := readTableRecord(func(r *recordReader) C.klog_status {
-				return C.klog_table_cursor_next(cursor, unsafe.Pointer(&r.buf[0]), C.size_t(len(r.buf)), nil, &r.result, &r.err)
+			record, failed := readTableRecord(&into, func(r *recordReader) C.klog_status {
+				return C.klog_go_table_cursor_next(cursor, first(r.buf), C.size_t(len(r.buf)), &r.result, &r.err)
 			})
 			if failed != nil {
 				if !yield(TableRecord{}, failed) || !errors.Is(failed, ErrCorruptMessage) && !errors.Is(failed, ErrInvalidRecord) {
@@ -145,15 +145,15 @@ func (t *Table) Close() error {
 	return nil
 }
 
-// readTableRecord returns a copy of the record of a call, or nil if there is none.
-func readTableRecord(call func(*recordReader) C.klog_status) (*TableRecord, error) {
+// readTableRecord copies the record of a call into record, and returns that, or nil if there is none.
+func readTableRecord(record *TableRecord, call func(*recordReader) C.klog_status) (*TableRecord, error) {
 	r := recordReaders.Get().(*recordReader)
 	defer recordReaders.Put(r)
 	packed, err := r.read(call)
 	if packed == nil {
 		return nil, err
 	}
-	record := &TableRecord{Partition: int32(r.result.partition)}
+	*record = TableRecord{Partition: int32(r.result.partition)}
 	if err := r.decode(bytes.Clone(packed), &record.Record); err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import "C"
 
 import (
 	"strings"
+	"sync"
 	"unsafe"
 )
 
@@ -30,15 +31,21 @@ func first(b []byte) *C.char {
 // empty is where values of no bytes are.
 var empty byte
 
+// A buffer that has grown is kept, so that the library need not build a long text twice at each call.
+var textBuffers = sync.Pool{New: func() any { buf := make([]byte, 4096); return &buf }}
+
 // text asks for a text whose length is not known: with more room each time, until it fits.
 func text(ask func(buf *C.char, size C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status) (string, error) {
-	buf := make([]byte, 4096)
+	kept := textBuffers.Get().(*[]byte)
+	defer textBuffers.Put(kept)
+	buf := *kept
 	for {
 		err := cError()
 		var needed C.size_t
 		status := ask((*C.char)(unsafe.Pointer(&buf[0])), C.size_t(len(buf)), &needed, &err)
 		if status == C.KLOG_ERR_BUFFER_TOO_SMALL {
 			buf = make([]byte, int(needed)+int(needed)/8)
+			*kept = buf
 			continue
 		}
 		if status != C.KLOG_OK {

@@ -179,8 +179,8 @@ fn wants_background(options: &klog_manager_options) -> Result<bool> {
 }
 
 /// Refreshes a read-only manager with the changes that the owning process has made since the last refresh, for one log
-/// or, with a null log (id 0), for all. The cost is proportional to the changes. A partly written batch is not yet
-/// visible. A log is refreshed automatically while it is waited for, and by a read that is beyond its end or whose
+/// or, with a null log (id 0), for all. An unchanged log costs no I/O, among the first 4,096. A partly written batch is
+/// not yet visible. A log is refreshed automatically while it is waited for, and by a read that is beyond its end or whose
 /// segment has been deleted. New partitions and changes of the stored topic configuration need this call.
 ///
 /// Handles stay valid, also when the log moves between the manager's directories. Cursors keep their position unless

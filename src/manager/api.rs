@@ -267,7 +267,7 @@ impl Manager {
     /// Refreshes a read-only manager with what the owner has appended, rolled, cleaned, truncated, deleted and created since
     /// the last refresh. Handles stay valid and see the changes, including a new topic configuration and a move between
     /// the manager's directories. Those of a deleted log return UNKNOWN_TOPIC_OR_PARTITION,
-    /// even if its name was reused. The cost is proportional to the changes. Returns the first failure after trying all
+    /// even if its name was reused. An unchanged log costs no I/O, among the first 4,096. Returns the first failure after trying all
     /// logs. Does nothing in a manager that owns its directories.
     pub fn refresh(&self) -> Result<()> {
         self.lifecycle.refresh()
@@ -716,11 +716,23 @@ impl Manager {
     /// Lists the positions of one group or of all, sorted by group and partition. A consumer first refreshes its logs, because
     /// one that has stopped reading would not see its lag grow.
     pub fn group_offsets(&self, group: Option<&str>) -> Result<Vec<GroupOffset>> {
-        for log in self.logs() {
+        self.group_offsets_in(group, None)
+    }
+
+    /// As [`Self::group_offsets`], but with `only`, it reads no file of another log.
+    pub(crate) fn group_offsets_in(
+        &self,
+        group: Option<&str>,
+        only: Option<&Arc<Log>>,
+    ) -> Result<Vec<GroupOffset>> {
+        let logs = only.map_or_else(|| self.logs(), |log| vec![Arc::clone(log)]);
+        for log in &logs {
             // A log that is gone has no lag.
             let _ = log.refresh_at_end();
         }
-        self.groups.list(group)
+        let mut found = self.groups.list(group, &logs)?;
+        found.retain(|one| only.is_none_or(|log| *log.partition() == one.partition));
+        Ok(found)
     }
 
     /// Opens a cursor at the position of `group`. Reading commits nothing. If retention has deleted the position,

@@ -33,8 +33,8 @@ type reader interface {
 var (
 	key           = []byte("key-0123456789")
 	nextPartition int32
-	// The last copies of a scan. Storing them keeps the compiler from removing the copy.
-	keptKey, keptValue []byte
+	// The last copy of a scan. Storing it keeps the compiler from removing the copy.
+	keptValue []byte
 )
 
 type klogSide struct {
@@ -82,7 +82,7 @@ func (s *klogSide) scanCopies() (seen int) {
 	for record, err := range s.log.OwnedRecords(ctx, klog.FromEarliest, nil) {
 		check(err)
 		seen++
-		keptKey, keptValue = record.Key, record.Value
+		sink += len(record.Key) + len(record.Value)
 	}
 	return seen
 }
@@ -196,6 +196,7 @@ func (s *pebbleSide) scanCopies() (seen int) {
 	for all.First(); all.Valid(); all.Next() {
 		seen++
 		keptValue = bytes.Clone(all.Value())
+		sink += len(keptValue)
 	}
 	return seen
 }

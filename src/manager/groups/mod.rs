@@ -152,19 +152,18 @@ impl Groups {
         self.consumer.get().is_some() || self.context.check_owned().is_ok()
     }
 
-    /// All positions, or those of one group, from the group files and the offsets logs.
-    pub(super) fn list(&self, group: Option<&str>) -> Result<Vec<GroupOffset>> {
+    /// All positions, or those of one group, from the offsets logs and the group files of `logs`, which must be sorted.
+    pub(super) fn list(&self, group: Option<&str>, logs: &[Arc<Log>]) -> Result<Vec<GroupOffset>> {
         self.check_can_list()?;
-        let logs = self.registry.logs();
         let mut files = Vec::new();
-        for log in &logs {
+        for log in logs {
             let groups = match group {
                 Some(group) => vec![group.to_owned()],
                 None => files::groups_of(&**self.context.disk(), log)?,
             };
             files.extend(groups.into_iter().map(|group| (&**log, group)));
         }
-        let found = self.store.lock().list(group, &logs, &files);
+        let found = self.store.lock().list(group, logs, &files);
         self.context.check_open().and(found)
     }
 

@@ -210,9 +210,12 @@ impl Lifecycle {
                 && !exists(self.context.fs(), &failed.dir).unwrap_or(true);
             is_transient(&failed.error) || is_deleted
         });
+        let mut copies = BTreeMap::new();
         for log in &found {
-            let is_same = |other: &&Found<'_>| other.partition == log.partition;
-            if found.iter().filter(is_same).count() == 1 {
+            *copies.entry(&log.partition).or_insert(0) += 1;
+        }
+        for log in &found {
+            if copies[&log.partition] == 1 {
                 self.add_found(log);
             } else {
                 // The log is being moved. It is served again once only one directory holds it.

@@ -129,9 +129,10 @@ struct View {
 }
 
 impl View {
-    fn new(manager: &Manager) -> Result<Self> {
+    /// With `only`, it has the lags of that log alone.
+    fn new(manager: &Manager, only: Option<&Arc<Log>>) -> Result<Self> {
         // First, because it refreshes the logs of a consumer.
-        let lags = lags(manager);
+        let lags = lags(manager, only);
         let stats = manager.stats()?;
         Ok(Self {
             cleaner: manager.cleaner_gauges(),
@@ -142,16 +143,16 @@ impl View {
 }
 
 /// The lag of every group, or none if the committed offsets cannot be read.
-fn lags(manager: &Manager) -> BTreeMap<(TopicPartition, String), u64> {
+fn lags(manager: &Manager, only: Option<&Arc<Log>>) -> BTreeMap<(TopicPartition, String), u64> {
     let mut lags = BTreeMap::new();
-    let Ok(positions) = manager.group_offsets(None) else {
+    let Ok(positions) = manager.group_offsets_in(None, only) else {
         return lags;
     };
     let mut set = |partition, group, lag: i64| {
         lags.insert((partition, group), u64::try_from(lag).unwrap_or(0));
     };
     // A group that holds records back has all of them to read until its first commit.
-    for log in manager.logs() {
+    for log in only.map_or_else(|| manager.logs(), |log| vec![Arc::clone(log)]) {
         for group in &log.config().retention_groups {
             set(
                 log.partition().clone(),
@@ -185,7 +186,7 @@ fn check_served(manager: &Manager, only: Option<&Arc<Log>>) -> Result<()> {
 /// are added up, of RetentionSizeInPercent and Lag it is the largest. CLOSED once the manager, or the log, was closed.
 pub fn read(manager: &Manager, only: Option<&Arc<Log>>) -> Result<Vec<u64>> {
     check_served(manager, only)?;
-    let view = View::new(manager)?;
+    let view = View::new(manager, only)?;
     Ok(METRICS
         .iter()
         .map(|metric| value(&metric.source, &view, only))
@@ -196,14 +197,14 @@ pub fn read(manager: &Manager, only: Option<&Arc<Log>>) -> Result<Vec<u64>> {
 pub fn samples(manager: &Manager, only: Option<&Arc<Log>>) -> Result<Vec<Sample>> {
     check_served(manager, only)?;
     Ok(samples::collect(
-        &View::new(manager)?,
+        &View::new(manager, only)?,
         only.map(|log| &**log),
     ))
 }
 
 /// All of them as OpenMetrics text (version 1.0.0), `# EOF` included: what a scraper gets. CLOSED once the manager was closed.
 pub fn text(manager: &Manager) -> Result<String> {
-    Ok(text::render(&View::new(manager)?))
+    Ok(text::render(&View::new(manager, None)?))
 }
 
 fn value(source: &Source, view: &View, only: Option<&Arc<Log>>) -> u64 {

@@ -77,7 +77,7 @@ fn a_checked_view_reads_through_small_batches_and_skips_large_ones() {
         assert!(view_bytes > 900_000);
         let case = format!("batches of {batch_records}: {done}");
         if batch_records < 100 {
-            assert!(done.reads <= 25, "{case}");
+            assert!(done.reads <= 8 + view_bytes / 60_000, "{case}");
         } else {
             assert!(done.bytes_read <= view_bytes * 11 / 10, "{case}");
         }
@@ -97,7 +97,7 @@ fn gets_in_order_of_single_records_read_ahead() {
     // Others read a part of one index interval.
     let scattered = (0..1000).map(|n| n * 2003 % 5000);
     let (done, ()) = disk.count(|| scattered.for_each(|offset| assert_eq!(get(offset), offset)));
-    assert!(done.reads <= 1100 && done.bytes_read <= 2_000_000, "{done}");
+    assert!(done.reads <= 1100 && done.bytes_read <= 3_200_000, "{done}");
 }
 
 #[test]

@@ -45,3 +45,17 @@ fn making_opening_and_closing_partitions_is_linear() {
         assert_linear(&format!("{name}, bytes"), &points[2 * kind + 1]);
     }
 }
+
+#[test]
+fn the_metrics_of_one_log_read_no_file_of_the_others() {
+    let calls = [10, 100].map(|partitions| {
+        let disk = Disk::new(1 << 20);
+        let manager = disk.open();
+        fill(&manager, partitions);
+        let log = manager.logs().remove(0);
+        let (done, values) = disk.count(|| klog::metrics::read(&manager, Some(&log)));
+        assert!(!values.unwrap().is_empty());
+        done.calls()
+    });
+    assert_eq!(calls[0], calls[1]);
+}
