@@ -3098,8 +3098,8 @@ klog_status klog_clean_await(klog_log log,
 
 /**
  * Refreshes a read-only manager with the changes that the owning process has made since the last refresh, for one log
- * or, with a null log (id 0), for all. The cost is proportional to the changes. A partly written batch is not yet
- * visible. A log is refreshed automatically while it is waited for, and by a read that is beyond its end or whose
+ * or, with a null log (id 0), for all. An unchanged log costs no I/O, among the first 4,096. A partly written batch is
+ * not yet visible. A log is refreshed automatically while it is waited for, and by a read that is beyond its end or whose
  * segment has been deleted. New partitions and changes of the stored topic configuration need this call.
  *
  * Handles stay valid, also when the log moves between the manager's directories. Cursors keep their position unless
@@ -4263,8 +4263,9 @@ klog_status klog_append_packed(klog_log log,
 
 /**
  * Like klog_append_packed, but takes count packed buffers that follow each other, and appends each as a batch of its own.
- * They share one write and one sync, so a binding can combine the appends of many callers. A failed call appends none.
- * results receives one result for each.
+ * They share one write and one sync, so a binding can combine the appends of many callers. A failed call appends none,
+ * and the metrics count none as rejected; append them one at a time to find the cause. results receives one result for each.
+ * More than a 64th of the directory's limit returns KLOG_ERR_RECORD_LIST_TOO_LARGE.
  *
  * A count of 0, a buffer without records, a producer, another origin than the client, KLOG_APPEND_NONBLOCK,
  * KLOG_APPEND_IF_LOG_END and record_errors return KLOG_ERR_INVALID_ARGUMENT.
@@ -4539,7 +4540,7 @@ typedef struct {
     uint64_t position;
     /**
      * Descriptor of the segment file, or -1 if the view is empty. The view owns it: do not close it or write to it.
-     * It has its own file position, unless the process can no longer open the file.
+     * It has its own file position, unless the process can no longer open the file. Seek before you use that position.
      */
     int32_t fd;
     /**

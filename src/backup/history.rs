@@ -325,8 +325,10 @@ impl Stager<'_> {
         if !history.only_expires {
             from = from.max(log.start_offset());
             (pieces, corruption) = read_pieces(log, from)?;
-            // An earlier update has ended at this corrupt range. It becomes a gap, or the source would delete the intact records after it too.
-            if held.is_some()
+            // The history ends at this corrupt range. It becomes a gap, or the source would delete the intact records after it too.
+            if held
+                .as_ref()
+                .is_some_and(|held| self.check_is_decided(held).is_ok())
                 && pieces.is_empty()
                 && let Some(resume) = corruption.as_ref().and_then(Error::resume_offset)
                 && Offset(resume) < log.end_offset()

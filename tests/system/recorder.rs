@@ -80,6 +80,22 @@ fn records_from_a_clock_that_was_ahead_go_before_newer_ones() {
     assert!(kept(&logs[1]) > 2500, "{}", kept(&logs[1]));
 }
 
+#[test]
+fn records_from_just_before_the_clock_was_set_back_outlast_older_ones() {
+    let home = limited(("klog.on.full", "delete"));
+    let manager = open(&home, &disk());
+    let logs = partitions(&manager, 3);
+    for (log, step_ms) in logs.iter().zip([0, 144 * HOUR, -2 * HOUR]) {
+        home.clock.advance(step_ms);
+        for _ in 0..1400 {
+            home.clock.advance(1);
+            put(log, 0, RECORD_BYTES).unwrap();
+        }
+    }
+    assert!(kept(&logs[0]) < 1400);
+    assert_eq!([kept(&logs[1]), kept(&logs[2])], [1400; 2]);
+}
+
 /// Appends the first batch of the producer 7, and returns its offset.
 fn produce(log: &Log) -> i64 {
     let options = AppendOptions {

@@ -4,6 +4,8 @@ import io.klog.KlogManagerOptions;
 import io.klog.RecordView;
 import io.klog.TopicCursor;
 import io.klog.TopicCursorOptions;
+import io.klog.errors.CorruptRecordException;
+import io.klog.errors.InvalidRecordException;
 import io.klog.errors.OffsetOutOfRangeException;
 import java.nio.file.Paths;
 
@@ -35,9 +37,11 @@ public final class Follow {
                 cursor.poll(null).forEach(Follow::print);
             } catch (OffsetOutOfRangeException missed) { // Records were deleted before they were read.
                 System.err.println("follow: " + missed.getMessage());
-            } finally { // This also passes a corrupt batch that an exception has reported.
+            } catch (CorruptRecordException | InvalidRecordException corrupt) { // The next run continues after it.
                 cursor.commit();
+                throw corrupt;
             }
+            cursor.commit();
         }
     }
 

@@ -41,6 +41,8 @@ pub(super) struct LogMemory {
     /// A time and an offset. Until that time the log is *settled*: a pass up to that offset would free nothing.
     settled: Option<(TimestampMs, Offset)>,
     tombstone_bytes: u64,
+    /// When a survey first found a future-dated segment.
+    wrong_clock_at: Option<TimestampMs>,
     /// The last count of the bytes of all its tombstones, for `tombstones::renew_reserve`.
     pub(super) counted: Option<TombstoneCount>,
     /// For a queue, how far its consumers had come at the last survey, and when a survey last found that changed.
@@ -93,6 +95,16 @@ impl Memory {
 }
 
 impl LogMemory {
+    /// The place of a segment's timestamp in the order of deletion. One that is far in the future is from a clock that has been set back
+    /// since. It counts as the time when that was first noticed, so that it goes after older records, but before newer ones.
+    pub(super) fn date_of(&mut self, log: &Log, time: TimestampMs) -> i64 {
+        let now = log.now();
+        if time > now && time > log.config().latest_plausible(now) {
+            return self.wrong_clock_at.get_or_insert(now).0;
+        }
+        time.0
+    }
+
     /// Records how far the consumers of a queue have come. Returns the milliseconds since they were last seen to finish a record, or
     /// `u64::MAX` if that is unknown. `now` is monotonic.
     pub(super) fn note_progress(&mut self, progress: Progress, now: TimestampMs) -> u64 {

@@ -378,7 +378,7 @@ impl Reclaim {
             survey.find_expired()?;
         }
         if has_limit {
-            survey.find_spent()?;
+            survey.find_spent(memory.of(log))?;
             if survey.state.below(survey.state.spent_below).is_empty() {
                 survey.state.sparse = self.queues.survey(log)?;
             }

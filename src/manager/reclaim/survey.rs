@@ -96,27 +96,26 @@ impl<'a> Survey<'a> {
     }
 
     /// Finds the offset below which all records are spent, and the age of the segments below it.
-    pub(super) fn find_spent(&mut self) -> Result<()> {
+    pub(super) fn find_spent(&mut self, memory: &mut LogMemory) -> Result<()> {
         let consumed = match self.slowest_position {
             Some(position) if self.deletes() => position,
             _ => self.log.start_offset(),
         };
         self.state.spent_below = consumed.min(self.log.high_watermark());
         let spent = self.state.below(self.state.spent_below).len();
-        let latest = self.config.latest_plausible(self.log.now());
         let states = self.state.segments.iter_mut().take(spent);
         for (state, segment) in states.zip(self.segments.iter()) {
             // Deleted records have no age, and go before all others.
             if state.end > self.log.start_offset() {
                 let last = unless_corrupt(segment.largest_timestamp().map(Some))?;
-                state.times.1 = order_of(last.unwrap_or(TimestampMs::NONE), latest);
+                state.times.1 = memory.date_of(self.log, last.unwrap_or(TimestampMs::NONE));
             }
         }
         Ok(())
     }
 
     /// Finds what is spent, deletable and splittable under a budget.
-    pub(super) fn find_candidates(&mut self, budget: Budget, memory: &LogMemory) -> Result<()> {
+    pub(super) fn find_candidates(&mut self, budget: Budget, memory: &mut LogMemory) -> Result<()> {
         let is_ring = self.deletes() && self.config.deletes_when_full();
         match budget.bound {
             // Another program may take whatever is freed on a disk, so unread records would be lost for nothing.
@@ -126,7 +125,6 @@ impl<'a> Survey<'a> {
         }
         self.state.spent_bytes = self.spent_bytes()?;
         let mut remaining_bytes = self.state.bytes();
-        let latest = self.config.latest_plausible(self.log.now());
         let states = self.state.segments.iter_mut();
         for (nth, (state, segment)) in states.zip(self.segments.iter()).enumerate() {
             // The planner may want to split an oversized segment, a first segment that starts with spent records, or a segment with most of
@@ -148,7 +146,10 @@ impl<'a> Survey<'a> {
                     None
                 };
                 let first = first.filter(|first| first.is_some()).unwrap_or(last);
-                state.times = (order_of(first, latest), order_of(last, latest));
+                state.times = (
+                    memory.date_of(self.log, first),
+                    memory.date_of(self.log, last),
+                );
             }
         }
         Ok(())
@@ -286,16 +287,6 @@ pub(crate) fn why_records_stay(log: &Log, broker: &BrokerConfig) -> Result<Strin
 /// What keeps the records that compaction leaves.
 fn keeper_of_latest(log: &Log) -> Keeper {
     StoreKeeper::of_latest(log).map_or(Keeper::LatestValues, Keeper::Store)
-}
-
-/// The place of a timestamp in the order of deletion. One after `latest` is from a wrong clock, and was written before that was corrected.
-/// So those come first, in their own order.
-fn order_of(time: TimestampMs, latest: TimestampMs) -> i64 {
-    if time > latest {
-        time.0.saturating_add(i64::MIN)
-    } else {
-        time.0
-    }
 }
 
 /// Turns corruption into `None`. Corruption only rules out a split. The segment can still be deleted.
