@@ -1561,8 +1561,7 @@ typedef struct {
      */
     uint64_t throttled_ms;
     /**
-     * The new first dirty offset; -1 if no log was given, or neither this call nor a pass since the last one has
-     * compacted it.
+     * The new first dirty offset; -1 if no log was given, or no pass has compacted it since the last such call.
      */
     int64_t first_dirty_offset;
     /**

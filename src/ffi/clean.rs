@@ -172,18 +172,18 @@ fn run(
     Ok(passes)
 }
 
-/// A background pass counts like the call's own. Otherwise a program that cleans until it reaches the log end would
-/// never stop, once the background cleaner has done the rest.
+/// The first call after another pass, also one before the log was opened, reports that pass's offset. Otherwise a program
+/// that cleans until it reaches the log end would never stop, if the background cleaner or a close has done the work.
 fn new_first_dirty(
     manager: &Manager,
     log: &Log,
     passes: &[CleanedLog],
     options: &klog_clean_options,
 ) -> Option<Offset> {
-    let has_moved = options.flags & KLOG_DRY_RUN == 0 && log.swap_unreported_pass(false);
+    let is_news = options.flags & KLOG_DRY_RUN == 0 && !log.swap_pass_reported(true);
     match passes.last() {
         Some(pass) => pass.outcome.as_ref().ok().map(|cleaned| cleaned.end),
-        None if has_moved => manager.first_dirty_offset(log),
+        None if is_news => manager.first_dirty_offset(log),
         None => None,
     }
 }

@@ -28,8 +28,8 @@ pub(crate) struct LogCounters {
     invalid_offset_or_sequence: AtomicU64,
     unread_deleted: AtomicU64,
     retention_percent: AtomicU64,
-    /// Whether the cleaner has completed a pass since the last `klog_clean` of this log.
-    has_unreported_pass: AtomicBool,
+    /// Whether a `klog_clean` of this log has ended since the log was opened, and since the last pass.
+    is_pass_reported: AtomicBool,
     bytes_out: AtomicU64,
     _padding: [u64; 7],
 }
@@ -118,9 +118,8 @@ impl LogCounters {
         self.retention_percent.load(Ordering::Relaxed)
     }
 
-    pub(super) fn swap_unreported_pass(&self, is_unreported: bool) -> bool {
-        self.has_unreported_pass
-            .swap(is_unreported, Ordering::Relaxed)
+    pub(super) fn swap_pass_reported(&self, is_reported: bool) -> bool {
+        self.is_pass_reported.swap(is_reported, Ordering::Relaxed)
     }
 
     pub(super) fn counts(&self) -> LogCounts {

@@ -260,4 +260,11 @@ fn a_log_is_compacted_when_it_is_asked_for_or_by_ticks() {
         ok(|e| unsafe { klog_clean_await(c, 7 + 3 * round, 0, none, e) });
     }
     close(owner);
+    let (owner, _) = managed(root.path());
+    let c = log(owner, "c");
+    for expected in [10, -1] {
+        ok(|e| unsafe { klog_clean(owner, c, null(), &raw mut result, e) });
+        assert_eq!(result.first_dirty_offset, expected);
+    }
+    close(owner);
 }

@@ -100,8 +100,7 @@ pub struct klog_clean_result {
     pub elapsed_ms: u64,
     /// Time spent throttled.
     pub throttled_ms: u64,
-    /// The new first dirty offset; -1 if no log was given, or neither this call nor a pass since the last one has
-    /// compacted it.
+    /// The new first dirty offset; -1 if no log was given, or no pass has compacted it since the last such call.
     pub first_dirty_offset: i64,
     /// Reserved; must be 0.
     pub reserved: [u64; 4],

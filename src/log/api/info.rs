@@ -100,9 +100,9 @@ impl Log {
         self.counters.counts()
     }
 
-    /// Sets whether a cleaner pass has yet to be reported to the program, and returns the previous value.
-    pub(crate) fn swap_unreported_pass(&self, is_unreported: bool) -> bool {
-        self.counters.swap_unreported_pass(is_unreported)
+    /// Sets whether the program has been told of the last cleaner pass, and returns the previous value.
+    pub(crate) fn swap_pass_reported(&self, is_reported: bool) -> bool {
+        self.counters.swap_pass_reported(is_reported)
     }
 
     /// Returns the log's size after the last retention pass, in percent of `retention.bytes`. Returns 0 before the first pass, and if

@@ -448,7 +448,7 @@ impl Compaction {
             _ => Ok(()),
         };
         if outcome.is_ok() {
-            log.swap_unreported_pass(true);
+            log.swap_pass_reported(false);
         }
         let stored = work.end().and(stored);
         let cleaned = outcome?;
