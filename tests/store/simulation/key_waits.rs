@@ -4,7 +4,7 @@ use klog::Offset;
 
 use super::model::{Model, Name, Rec};
 use super::world::{PROCESSES, World};
-use super::{COUNTS, Run, STEPS, Seeds, count};
+use super::{Run, STEPS, Seeds, count};
 use crate::setup::*;
 
 /// A process cancels its oldest wait when it has more.
@@ -126,17 +126,15 @@ impl World {
 
 #[test]
 fn a_wait_for_a_key_meets_every_fault() {
-    let seeds = Seeds::run(SEEDS, |seed| {
+    let run_seed = |seed| {
         let mut run = Run::new(seed, |_| ());
         run.calls_wait = true;
         (0..STEPS).for_each(|_| run.step());
         run.world.audit(false);
         run.world.end_waits();
         run.world.finish();
-    });
-    let counts = COUNTS.take();
-    seeds.check();
-    for fault in [
+    };
+    let faults = [
         "kill of the owner",
         "kill of the caller",
         "power cut",
@@ -145,8 +143,7 @@ fn a_wait_for_a_key_meets_every_fault() {
         "failed syncs",
         "failed operations",
         "full disk",
-    ] {
-        let has_happened = counts.contains_key(&format!("{fault} in wait"));
-        assert!(seeds.count() < SEEDS || has_happened, "no {fault}");
-    }
+    ];
+    let meetings = faults.map(|fault| format!("{fault} in wait"));
+    Seeds::cover(SEEDS, meetings, run_seed);
 }

@@ -431,6 +431,26 @@ impl Seeds {
         Self { ran, failed }
     }
 
+    /// Runs and checks the seeds. A run of at least `default_count` must also have counted each of `cases`. The rarest take about ten
+    /// seeds each, so further seeds run until all have occurred.
+    fn cover(
+        default_count: u64,
+        cases: impl IntoIterator<Item = String>,
+        test: impl Fn(u64) + RefUnwindSafe,
+    ) {
+        let seeds = Self::run(default_count, &test);
+        seeds.check();
+        if seeds.count() >= default_count {
+            let mut spare_seeds = seeds.ran.end..seeds.ran.end + 100;
+            for case in cases {
+                while !COUNTS.with_borrow(|counts| counts.contains_key(&case)) {
+                    test(spare_seeds.next().unwrap_or_else(|| panic!("no {case}")));
+                }
+            }
+        }
+        println!("{:?}", COUNTS.take());
+    }
+
     fn count(&self) -> u64 {
         self.ran.end - self.ran.start
     }
@@ -450,17 +470,14 @@ fn print_failure(seed: u64, shape: &impl Debug, trace: &[String]) {
 
 #[test]
 fn every_rule_of_the_store_holds() {
-    let seeds = Seeds::run(SEEDS, |seed| {
+    let run_seed = |seed| {
         let mut run = Run::new(seed, |_| ());
         (0..STEPS).for_each(|_| run.step());
         run.world.audit(false);
         run.world.end_waits();
         run.world.finish();
         run.world.empty_and_send_again();
-    });
-    let counts = COUNTS.take();
-    println!("{counts:?}");
-    seeds.check();
+    };
     let faults = ["kill of the owner", "kill of the caller", "power cut"]
         .iter()
         .flat_map(|fault| {
@@ -515,12 +532,7 @@ fn every_rule_of_the_store_holds() {
         "comparison of the command with the owner",
         "comparison of the command with the next owner",
     ];
-    for what in faults.chain(others.map(String::from)) {
-        assert!(
-            seeds.count() < SEEDS || counts.contains_key(&what),
-            "no {what}"
-        );
-    }
+    Seeds::cover(SEEDS, faults.chain(others.map(String::from)), run_seed);
 }
 
 #[test]

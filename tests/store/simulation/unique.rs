@@ -3,7 +3,7 @@
 use super::calls::Call;
 use super::model::{Finished, Rec, Write};
 use super::world::World;
-use super::{COUNTS, Run, STEPS, Seeds, count};
+use super::{Run, STEPS, Seeds, count};
 
 const SEEDS: u64 = 16;
 
@@ -152,7 +152,7 @@ impl World {
 
 #[test]
 fn a_unique_send_meets_every_fault() {
-    let seeds = Seeds::run(SEEDS, |seed| {
+    let run_seed = |seed| {
         let mut run = Run::new(seed, |shape| shape.has_deferring = seed % 2 == 0);
         run.calls_unique = true;
         for step in 0..STEPS {
@@ -165,9 +165,7 @@ fn a_unique_send_meets_every_fault() {
         run.world.audit(false);
         run.world.end_waits();
         run.world.finish();
-    });
-    let counts = COUNTS.take();
-    seeds.check();
+    };
     let faults = [
         "kill of the owner",
         "kill of the caller",
@@ -184,11 +182,5 @@ fn a_unique_send_meets_every_fault() {
             .map(|call| format!("{fault} in a unique {call}"))
     });
     let others = ["absorbed send beside a failure and deferred sends"];
-    for what in meetings.chain(others.map(String::from)) {
-        println!("{what}: {:?}", counts.get(&what));
-        assert!(
-            seeds.count() < SEEDS || counts.contains_key(&what),
-            "no {what}"
-        );
-    }
+    Seeds::cover(SEEDS, meetings.chain(others.map(String::from)), run_seed);
 }
