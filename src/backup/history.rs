@@ -291,6 +291,26 @@ impl Stager<'_> {
             || !self.is_new && own_settings(&*self.held_fs, &self.dir)?.is_some())
     }
 
+    /// Reads the batches of `log` at and after `from`, up to the first corrupt one. If the history already ends at a corrupt range, `from`
+    /// moves past it. The range then becomes a gap, or the source would delete the intact records after it too.
+    fn read_new(
+        &self,
+        log: &Log,
+        held: Option<&Log>,
+        from: &mut Offset,
+    ) -> Result<(Vec<Piece>, Option<Error>)> {
+        let (pieces, corruption) = read_pieces(log, *from)?;
+        if held.is_some_and(|held| self.check_is_decided(held).is_ok())
+            && pieces.is_empty()
+            && let Some(resume) = corruption.as_ref().and_then(Error::resume_offset)
+            && Offset(resume) < log.end_offset()
+        {
+            *from = Offset(resume);
+            return read_pieces(log, *from);
+        }
+        Ok((pieces, corruption))
+    }
+
     /// Stages the batches of `log` that its history lacks.
     pub(super) fn attempt_history(
         &self,
@@ -324,18 +344,7 @@ impl Stager<'_> {
         let (mut pieces, mut corruption) = (Vec::new(), None);
         if !history.only_expires {
             from = from.max(log.start_offset());
-            (pieces, corruption) = read_pieces(log, from)?;
-            // The history ends at this corrupt range. It becomes a gap, or the source would delete the intact records after it too.
-            if held
-                .as_ref()
-                .is_some_and(|held| self.check_is_decided(held).is_ok())
-                && pieces.is_empty()
-                && let Some(resume) = corruption.as_ref().and_then(Error::resume_offset)
-                && Offset(resume) < log.end_offset()
-            {
-                from = Offset(resume);
-                (pieces, corruption) = read_pieces(log, from)?;
-            }
+            (pieces, corruption) = self.read_new(log, held.as_ref(), &mut from)?;
         }
         let mut end = pieces.last().map_or(from, |last| last.offsets.end);
         if corruption.is_none() && !history.only_expires {
