@@ -9,7 +9,7 @@ use klog::unstable::service::wait_for_space;
 use klog::{
     AppendOptions, Appender, AppenderOptions, CancelToken, ConfigSet, CreateOptions, ErrorKind,
     EventOptions, EventStream, FileSystem, Log, Manager, ManagerOptions, Offset, Pass, Patience,
-    ProducerId, ProducerStamp, SimFs, TopicPartition, TxnMarker, WriteDurability,
+    ProducerId, ProducerStamp, SimFs, TopicPartition, TxnMarker, WriteBatch, WriteDurability,
 };
 
 use crate::machine::{HOUR, open};
@@ -475,6 +475,32 @@ fn a_writer_waits_for_space_until_a_commit_a_timeout_a_cancellation_or_the_close
         beside(&Patience::ENDLESS, &|| manager.close().unwrap()),
         Err(ErrorKind::Closed)
     );
+}
+
+#[test]
+fn a_refused_atomic_write_also_waits_for_the_space_that_its_journal_has_lost() {
+    for bytes in (30_000..60_000).step_by(5000) {
+        let disk = disk();
+        let manager = open(&limited().set(GROUPS, "g"), &disk);
+        let (t, other) = (t0(&manager), log(&manager, "other-0"));
+        let write = || {
+            let mut batch = WriteBatch::new();
+            rec(NOW, "k", &"v".repeat(bytes)).push_to(batch.append(&t));
+            manager.write(&mut batch)
+        };
+        let journal_bytes = || {
+            let mut files = disk.files_below(Path::new("/d")).into_iter();
+            let journal = files.find(|(path, _)| path.ends_with("klog.journal"));
+            journal.unwrap().1.len()
+        };
+        while write().is_ok() {}
+        assert!(journal_bytes() > bytes);
+        // This append does not fit either, but the attempt shortens the journal.
+        put_as(&other, "k", 150_000, &AppendOptions::default()).unwrap_err();
+        assert!(journal_bytes() < bytes);
+        let waited = wait_for_space(&t, 0, &Patience::NONE);
+        assert_eq!(waited.is_ok(), write().is_ok(), "{bytes} bytes");
+    }
 }
 
 #[test]

@@ -102,11 +102,12 @@ impl Request {
         Self { margin, ..self }
     }
 
-    /// The same write in a directory without a journal.
-    pub(crate) fn with_reused(self) -> Self {
+    /// The same write in a directory whose journal has shrunk to `len` bytes.
+    pub(crate) fn with_journal(self, len: u64) -> Self {
+        let missing = self.reused.saturating_sub(len);
         Self {
-            bytes: self.bytes + self.reused,
-            reused: 0,
+            bytes: self.bytes + missing,
+            reused: self.reused - missing,
             ..self
         }
     }

@@ -544,7 +544,7 @@ impl Space {
         let alone = Request {
             rank: Rank::Plain,
             margin: 0,
-            ..request.with_reused()
+            ..request.with_journal(0)
         };
         let lacking = ledger
             .least_usage()
@@ -559,7 +559,7 @@ impl Space {
     pub(crate) fn too_large(&self, request: &Request, lacking: u64) -> Error {
         let dir = self.dir.display();
         let limit = self.limit().unwrap_or_default();
-        let bytes = request.with_reused().bytes;
+        let bytes = request.with_journal(0).bytes;
         let text = format!(
             "an append of {bytes} bytes can never fit in {dir}: with its headroom it exceeds klog.dir.max.bytes={limit} by \
              {lacking} bytes; append less at once, or raise the limit"

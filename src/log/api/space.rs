@@ -376,6 +376,10 @@ impl Log {
         // The request may be that of an earlier write. Its rank is capped at `Relief`, so an essential write is treated like tombstones.
         // Its loan is dropped, because a loan is valid for one attempt only.
         request.rank = request.rank.min(Rank::Relief { loan: 0 }).with_loan(0);
+        // The journal may have been shortened since an atomic write was refused.
+        if request.reused > 0 {
+            request = request.with_journal(self.local.health().journal().len());
+        }
         // A write to several logs may have failed at the limit of another log. If that log is still open, the space is freed there.
         let other = log.upgrade().filter(|log| log.check_open().is_ok());
         let log = other.as_deref().unwrap_or(self);

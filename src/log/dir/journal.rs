@@ -88,7 +88,7 @@ impl Journal<'_> {
     ///
     /// - `bytes`: the least by which the file must grow.
     /// - `transient`: the part of that growth beyond the normal capacity, which [`Self::trim`] frees again.
-    /// - `reused`: the present size of the file.
+    /// - `reused`: the part of the present file that it needs.
     pub(crate) fn request_for(&self, bytes: u64) -> Request {
         let len = self.len();
         let growth = (ENTRIES_AT + bytes).saturating_sub(len);
@@ -96,7 +96,7 @@ impl Journal<'_> {
         Request {
             bytes: growth,
             transient: growth.min(beyond_capacity),
-            reused: len,
+            reused: len.min(ENTRIES_AT + bytes),
             ..Request::default()
         }
     }

@@ -29,13 +29,13 @@ pub(super) fn check(dir: &LogDir, state: &State, need: &Need<'_>) -> Result<()> 
     let lasting = |path: &Path| {
         let parent = path.parent()?;
         if parent == dir.path() {
-            // The journal is left out here, because `with_reused` below adds what the write needs of it to the request.
+            // The journal is left out here, because `with_journal` below adds what the write needs of it to the request.
             (!path.ends_with(journal::FILE)).then_some(u64::MAX)
         } else {
             lasting_bytes(logs.get(parent)?, path, budget)
         }
     };
-    let request = need.request.with_reused();
+    let request = need.request.with_journal(0);
     let emptied = space.usage_within(lasting);
     match emptied.map_or(0, |usage| usage.shortfall(&request)) {
         0 => Ok(()),
