@@ -291,26 +291,6 @@ impl Stager<'_> {
             || !self.is_new && own_settings(&*self.held_fs, &self.dir)?.is_some())
     }
 
-    /// Reads the batches of `log` at and after `from`, up to the first corrupt one. If the history already ends at a corrupt range, `from`
-    /// moves past it. The range then becomes a gap, or the source would delete the intact records after it too.
-    fn read_new(
-        &self,
-        log: &Log,
-        held: Option<&Log>,
-        from: &mut Offset,
-    ) -> Result<(Vec<Piece>, Option<Error>)> {
-        let (pieces, corruption) = read_pieces(log, *from)?;
-        if held.is_some_and(|held| self.check_is_decided(held).is_ok())
-            && pieces.is_empty()
-            && let Some(resume) = corruption.as_ref().and_then(Error::resume_offset)
-            && Offset(resume) < log.end_offset()
-        {
-            *from = Offset(resume);
-            return read_pieces(log, *from);
-        }
-        Ok((pieces, corruption))
-    }
-
     /// Stages the batches of `log` that its history lacks.
     pub(super) fn attempt_history(
         &self,
@@ -344,7 +324,16 @@ impl Stager<'_> {
         let (mut pieces, mut corruption) = (Vec::new(), None);
         if !history.only_expires {
             from = from.max(log.start_offset());
-            (pieces, corruption) = self.read_new(log, held.as_ref(), &mut from)?;
+            (pieces, corruption) = read_pieces(log, from)?;
+            // The history ends at this corrupt range. It becomes a gap, or the source would delete the intact records after it too.
+            if held.is_some()
+                && pieces.is_empty()
+                && let Some(resume) = corruption.as_ref().and_then(Error::resume_offset)
+                && Offset(resume) < log.end_offset()
+            {
+                from = Offset(resume);
+                (pieces, corruption) = read_pieces(log, from)?;
+            }
         }
         let mut end = pieces.last().map_or(from, |last| last.offsets.end);
         if corruption.is_none() && !history.only_expires {
@@ -465,8 +454,8 @@ impl Stager<'_> {
             return Ok(());
         }
         Err(Error::invalid_argument(format!(
-            "{} is unchanged because the source has deleted records that may have ended the transaction at offset {first}; start a \
-             new history in another directory",
+            "{} is unchanged because deleted or corrupt records of the source may have ended the transaction at offset {first}; \
+             start a new history in another directory",
             self.dir.display()
         )))
     }
@@ -478,8 +467,9 @@ impl Stager<'_> {
         let own = batch_at(held, last)?.and_then(fingerprint);
         let other = batch_at(log, last)?.and_then(fingerprint);
         let existing = Existing {
-            has_batches: held.size_bytes() > 0,
-            overlaps: own.is_some() && own == other,
+            // A history without records still has its end offset, which means nothing in another log.
+            has_batches: end > Offset::ZERO,
+            overlaps: held.size_bytes() == 0 || own.is_some() && own == other,
             ..Existing::default()
         };
         let conflict = if let Some(conflict) = self.identity_conflict(view, log, &existing)? {

@@ -26,7 +26,9 @@ impl Run<'_> {
         let mut waiting = self.stage_logs()?;
         let is_one_instant = self.sources.is_one_instant();
         if self.has_atomic_writes {
-            let has_corruption = waiting.iter().any(|(_, log)| log.corruption.is_some());
+            // A history must reach a corrupt batch, because only then does its next update pass it.
+            let has_corruption =
+                (waiting.iter()).any(|(_, log)| log.corruption.is_some() && !log.layout.is_history);
             if !is_one_instant
                 || self.has_failed
                 || has_corruption && self.sources.planned.len() > 1

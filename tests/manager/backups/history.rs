@@ -10,7 +10,7 @@ use klog::unstable::inspect::Selection;
 use klog::unstable::io::OpenMode;
 use klog::{
     BackupOptions, Clock, ConfigSet, ErrorKind, FileSystem, FindingKind, Log, Manager,
-    ManagerOptions, MissingDir, Offset, Pass, SimFs, SystemClock,
+    ManagerOptions, MissingDir, Offset, Pass, SimFs, SystemClock, WriteBatch,
 };
 
 use super::archives::Archive;
@@ -500,6 +500,50 @@ fn a_corrupt_batch_of_the_source_becomes_a_gap() {
     assert!(passed[0].1.contains("offsets 3..3"), "{passed:?}");
     must_update(&disk, None);
     assert_eq!(kept(&disk), [0, 1, 2, 4, 5, 6, 7]);
+}
+
+#[test]
+fn a_corrupt_batch_does_not_stop_the_history_of_a_source_with_atomic_writes() {
+    let disk = SimFs::new();
+    let manager = open(&disk, "/data", &[]);
+    fill(&t0(&manager), 1);
+    let mut write = WriteBatch::new();
+    rec(SystemClock.now().0, "k", "v").push_to(write.append(&log(&manager, "other-0")));
+    manager.write(&mut write).unwrap();
+    must_update(&disk, FOREVER);
+    fill(&t0(&manager), 5);
+    t0(&manager).roll().unwrap();
+    fill(&t0(&manager), 2);
+    manager.flush_all().unwrap();
+    corrupt_offset_3(&disk, "/data");
+    let stopped = failures(update(&disk, None));
+    assert!(stopped[0].1.contains("ends at offset 3"), "{stopped:?}");
+    let passed = failures(update(&disk, None));
+    assert!(passed[0].1.contains("offsets 3..3"), "{passed:?}");
+    must_update(&disk, None);
+    assert_eq!(kept(&disk), [0, 1, 2, 4, 5, 6, 7]);
+}
+
+#[test]
+fn a_history_without_records_goes_on_but_refuses_another_log() {
+    for is_replaced in [false, true] {
+        let disk = SimFs::new();
+        let manager = open(&disk, "/data", &[]);
+        fill(&t0(&manager), 5);
+        manager.delete_records(&t0(&manager), Offset(5)).unwrap();
+        manager.retain(&t0(&manager), Pass::Apply).unwrap();
+        must_update(&disk, FOREVER);
+        if is_replaced {
+            manager.delete_log(t0(&manager).partition()).unwrap();
+            fill(&t0(&manager), 8);
+            let refused = failures(update(&disk, None));
+            assert!(refused[0].1.contains("another log"), "{refused:?}");
+        } else {
+            fill(&t0(&manager), 3);
+            must_update(&disk, None);
+            assert_eq!(kept(&disk), [5, 6, 7]);
+        }
+    }
 }
 
 #[test]
