@@ -363,6 +363,45 @@ fn a_follower_waits_for_the_time_at_which_it_starts() {
 }
 
 #[test]
+fn a_follower_that_waits_for_a_time_reports_deleted_records() {
+    for (partition, first) in [(0, 1), (1, 0)] {
+        let home = Home::new().with_klog_defaults();
+        let manager = Arc::new(home.open());
+        put(&manager, 0, &[0]);
+        let start = TopicStart::Time(TimestampMs(NOW + 100));
+        let mut cursor = open(&manager, |o| (o.start, o.follows) = (start, true));
+        put(&manager, partition, &[100, 101, 102]);
+        let written = log(&manager, &format!("t-{partition}"));
+        manager.delete_records(&written, Offset(first + 2)).unwrap();
+        let error = next(&mut cursor, 10, &Patience::of(LONG)).unwrap_err();
+        assert_eq!((error.offset(), error.position()), (Some(first), Some(2)));
+        assert_eq!(
+            next(&mut cursor, 10, &Patience::of(LONG)).unwrap(),
+            [(partition, first + 2, 102)]
+        );
+    }
+}
+
+#[test]
+fn an_offset_is_committed_again_after_a_truncation_below_it() {
+    let home = Home::new().with_klog_defaults();
+    let manager = Arc::new(home.open());
+    (0..3).for_each(|time| put(&manager, 0, &[time]));
+    let resume = || open(&manager, |options| options.group = Some("g".into()));
+    let mut cursor = resume();
+    assert_eq!(next(&mut cursor, 10, &Patience::NONE).unwrap().len(), 3);
+    cursor.commit(WriteDurability::PageCache).unwrap();
+    manager
+        .truncate_to(&log(&manager, "t-0"), Offset(1))
+        .unwrap();
+    put(&manager, 0, &[7, 8]);
+    next(&mut cursor, 10, &Patience::NONE).unwrap_err();
+    assert_eq!(rest(&mut cursor, 10), [(0, 1, 7), (0, 2, 8)]);
+    cursor.commit(WriteDurability::PageCache).unwrap();
+    assert_eq!(rest(&mut resume(), 10), []);
+}
+
+#[test]
 fn a_deletion_is_reported_before_the_records_of_the_next_log_of_that_name() {
     let home = Home::new().with_klog_defaults();
     let manager = Arc::new(home.open());

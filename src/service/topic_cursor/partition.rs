@@ -23,6 +23,14 @@ pub(super) enum State {
     Deleted,
 }
 
+/// Where the first record of a time is.
+#[derive(Clone, Copy)]
+enum Search {
+    Found(Offset),
+    /// The log has none yet, and ends here.
+    NotBefore(Offset),
+}
+
 /// The cursor is boxed, so that what a merge uses for each record stays in the processor's cache.
 pub(super) struct Partition {
     pub(super) cursor: Box<Cursor>,
@@ -87,13 +95,17 @@ impl Partition {
             };
             has_commit = manager.committed_offset(log, group)?.is_some();
         }
-        let (mut position, mut awaited_time) = (cursor.position(), None);
+        let mut position = cursor.position();
+        let awaited_time = match options.start {
+            TopicStart::Time(time) if !has_commit => Some(time),
+            _ => None,
+        };
         match options.start {
-            TopicStart::Time(time) if !has_commit => awaited_time = Some(time),
             _ if !has_commit && is_new => {
                 position = Offset::ZERO;
                 cursor.seek(position);
             }
+            TopicStart::Time(_) if !has_commit => {}
             TopicStart::Latest if !has_commit => {
                 cursor.seek_to_latest();
                 position = cursor.position();
@@ -110,22 +122,37 @@ impl Partition {
             position,
             ..Self::new(cursor, Offset::MAX)
         };
-        partition.seek_awaited_time()?;
+        // In a new log the first read searches, because it also reports the deleted records.
+        if let Some(time) = awaited_time.filter(|_| !is_new) {
+            partition.start_at(partition.search(time)?);
+        }
         Ok((partition, errors))
     }
 
-    /// Moves to the first record of the awaited time, or else to the end.
-    fn seek_awaited_time(&mut self) -> Result<()> {
-        let Some(time) = self.awaited_time else {
-            return Ok(());
-        };
+    fn search(&self, time: TimestampMs) -> Result<Search> {
         let log = self.cursor.log();
         let end = log.latest_offset(self.cursor.isolation());
         let found = log.offset_for_timestamp(TimeTarget::At(time))?;
-        self.position = found.map_or(end, |found| found.offset);
-        self.awaited_time = self.awaited_time.filter(|_| found.is_none());
-        self.cursor.seek(self.position);
-        Ok(())
+        Ok(found.map_or(Search::NotBefore(end), |found| Search::Found(found.offset)))
+    }
+
+    fn start_at(&mut self, search: Search) {
+        let (Search::Found(offset) | Search::NotBefore(offset)) = search;
+        if matches!(search, Search::Found(_)) {
+            self.awaited_time = None;
+        }
+        self.position = offset;
+        self.cursor.seek(offset);
+    }
+
+    /// Fails if the records at `from` are deleted, and moves the cursor to the log start offset.
+    fn skip_deleted(&mut self, from: Offset) -> Result<()> {
+        let start = self.cursor.log().start_offset();
+        if from >= start {
+            return Ok(());
+        }
+        self.cursor.seek(start);
+        Err(missed(self.cursor.log(), from..start))
     }
 
     pub(super) fn number(&self) -> i32 {
@@ -137,10 +164,17 @@ impl Partition {
     pub(super) fn read(&mut self, max: usize, until: Option<TimestampMs>) -> Result<()> {
         self.update_position();
         self.unplanned = 0..0;
-        // The read reports why a lookup fails, and ends a partition that was deleted.
-        if self.seek_awaited_time().is_err() {
-            self.awaited_time = None;
-        } else if self.awaited_time.is_some() {
+        if let Some(time) = self.awaited_time {
+            let search = self.search(time);
+            // Records that were deleted before this search may have had that time.
+            self.skip_deleted(self.cursor.position())?;
+            match search {
+                Ok(search) => self.start_at(search),
+                // The read reports why the search fails, and ends a partition that was deleted.
+                Err(_) => self.awaited_time = None,
+            }
+        }
+        if self.awaited_time.is_some() {
             self.state = State::Idle;
             return Ok(());
         }
@@ -178,17 +212,15 @@ impl Partition {
         let Err(error) = self.cursor.next_readable(max) else {
             return Ok(());
         };
-        let start = self.cursor.log().start_offset();
         match error.kind() {
             // A commit must not keep a position whose records are gone, even before the caller has had the error.
             _ if error.is_log_truncation() => {
                 self.position = self.position.min(self.cursor.position());
+                // The truncation may have lowered the stored offset.
+                self.committed = None;
             }
             ErrorKind::UnknownTopicOrPartition => self.state = State::Deleted,
-            ErrorKind::OffsetOutOfRange if from < start => {
-                self.cursor.seek(start);
-                return Err(missed(self.cursor.log(), from..start));
-            }
+            ErrorKind::OffsetOutOfRange => self.skip_deleted(from)?,
             _ => {}
         }
         Err(error)
