@@ -284,6 +284,7 @@ func (c *Cursor) All(ctx context.Context) iter.Seq2[Record, error] {
 
 // each is the loop of All. With copies, it yields records that the caller may keep.
 func (c *Cursor) each(ctx context.Context, copies bool, yield func(Record, error) bool) {
+	failedAt := int64(-1)
 	for {
 		record, err := c.Next(ctx)
 		if err == io.EOF {
@@ -293,6 +294,12 @@ func (c *Cursor) each(ctx context.Context, copies bool, yield func(Record, error
 			if !yield(Record{}, err) || !goesOn(err) {
 				return
 			}
+			// A cursor cannot pass all corruption, such as a segment that was cut while it was open.
+			at := position(c.c, -1)
+			if at == failedAt && err.(*Error).ResumeOffset < 0 {
+				return
+			}
+			failedAt = at
 			continue
 		}
 		if copies {

@@ -126,6 +126,26 @@ func TestGetReportsACorruptBatchEveryTime(t *testing.T) {
 	expectGetsLikeACursor(t, log, 3)
 }
 
+func TestAnIterationEndsAtASegmentThatWasCutWhileItWasOpen(t *testing.T) {
+	manager := opened(t, nil)
+	log := logOf(t, manager, nil)
+	for range 300 {
+		must[klog.AppendResult](t)(log.Append([]klog.Record{{Value: make([]byte, 600)}}, nil))
+	}
+	dir := must[[]klog.LogEntry](t)(manager.Logs())[0].Dir
+	expectError(t, os.Truncate(filepath.Join(dir, "00000000000000000000.log"), 10_000), nil)
+	failures := 0
+	for _, err := range log.Records(ctx, 0) {
+		if err != nil {
+			expectError(t, err, klog.ErrCorruptMessage)
+			if failures++; failures > 2 {
+				t.Fatal("the error repeats")
+			}
+		}
+	}
+	expectEqual(t, failures > 0, true)
+}
+
 func TestConcurrentGetsReturnTheirOwnRecords(t *testing.T) {
 	log := created(t, nil)
 	records := make([]klog.Record, 500)

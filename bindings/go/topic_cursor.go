@@ -225,6 +225,10 @@ func (m *Manager) ReadTopic(ctx context.Context, topic string, opts *TopicCursor
 		return err
 	}
 	defer cursor.Close()
+	// Without this commit, a restart before the first record would skip the records that have arrived meanwhile.
+	if options := orZero(opts); options.Group != "" && options.Latest {
+		err = cursor.Commit(PageCache)
+	}
 	for err == nil {
 		var records []TopicRecord
 		records, err = cursor.Next(ctx)

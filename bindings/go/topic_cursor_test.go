@@ -55,6 +55,25 @@ func TestATopicIsReadInTurnsOrByTimeAndAGroupResumes(t *testing.T) {
 	expectError(t, err, klog.ErrUnknownTopicOrPartition)
 }
 
+func TestAGroupThatStartsAtTheEndCommitsThatBeforeItWaits(t *testing.T) {
+	manager := must[*klog.Manager](t)(klog.Open(ctx, []string{t.TempDir()}, nil))
+	defer manager.Close()
+	topicWith(t, manager, "0a")
+	log := must[*klog.Log](t)(manager.Log("t", 0, nil))
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	read := started(func() error {
+		return manager.ReadTopic(waiting, "t", &klog.TopicCursorOptions{Group: "g", Latest: true, Follow: true}, nil)
+	})
+	deadline := within(t)
+	for offset, _ := log.CommittedOffset("g"); offset != 1; offset, _ = log.CommittedOffset("g") {
+		expectError(t, deadline.Err(), nil)
+		time.Sleep(time.Millisecond)
+	}
+	cancel()
+	expectError(t, <-read, context.Canceled)
+}
+
 func TestAFollowerOfATopicWaitsUntilARecordACancellationOrAClose(t *testing.T) {
 	dir := t.TempDir()
 	owner := must[*klog.Manager](t)(klog.Open(ctx, []string{dir}, nil))
