@@ -205,7 +205,10 @@ impl Ledger {
         let (start, stable) = reader.range(partition)?;
         if start < stable {
             reader.scan(partition, rdkafka::Offset::Beginning, |record| {
-                ledger.replay(record);
+                // A marker precedes `stable`, so the scan may reach the first record of a later transaction. Half of one is no progress.
+                if record.offset() < stable {
+                    ledger.replay(record);
+                }
                 Ok(record.offset() + 1 < stable)
             })?;
         }
