@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Table};
-use klog::store::{Message, Nack, Setting, StoreOptions, When};
+use klog::store::{Message, Nack, Setting, StoreOptions, Topic, When};
 use klog::unstable::admin::Restore;
 use klog::{ErrorKind, RealFs, Store};
 
@@ -436,4 +436,98 @@ fn a_first_restore_refuses_a_history_whose_oldest_records_the_cluster_has_delete
     );
     site.expect(&pull, 1, gap);
     site.expect(&format!("{pull} --skip-gaps"), 0, gap);
+}
+
+const EAGER_COMPACTION: &str = "cleanup.policy=compact segment.ms=1 min.cleanable.dirty.ratio=0";
+
+/// Pushes until the cluster has compacted away the first value of `table`, which is `first`.
+fn compact_first_value(site: &Site, push: &str, table: &Topic) {
+    let partition = format!("{}-0 read_committed", table.name());
+    wait_until(|| {
+        table.send("filler", "x").unwrap();
+        site.run(push);
+        !site.consume(&partition).starts_with("first")
+    });
+}
+
+#[test]
+fn a_value_that_is_displaced_during_a_restore_is_replaced_by_the_later_one() {
+    let (site, cluster) = (Site::new(), cluster("race"));
+    let push = format!("push d {cluster} --groups --create");
+    site.kafka(&format!("create race-small 1 {EAGER_COMPACTION}"));
+    let store = open(&site, "d");
+    // This table is copied first, and gives the test time to stop the restore.
+    let large = store.topic("race-large", Table).unwrap();
+    let row = |number: u64| Message::new(number.to_string(), noise(number, 10_000));
+    large.send_all((0..2000).map(row).collect(), WAIT).unwrap();
+    let small = store.topic("race-small", Table).unwrap();
+    small.send("k", "first").unwrap();
+    let queue = store.topic("race-jobs", Queue).unwrap();
+    queue.send("k", "1").unwrap();
+    let dropped = store.topic("race-dropped", History).unwrap();
+    dropped.send("k", "1").unwrap();
+    site.run(&push);
+
+    let mut pull = site.spawn(&format!("pull e {cluster} --groups"));
+    while !site.path("e/race-small-0").exists() {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    pull.signal("STOP");
+    small.send("k", "second").unwrap();
+    queue.send("k", "2").unwrap();
+    store.delete_topic("race-dropped", WAIT).unwrap();
+    compact_first_value(&site, &push, &small);
+    pull.signal("CONT");
+    assert!(pull.wait().success(), "{}", site.errors());
+
+    // Either state is right, but no mixture.
+    let restored = open(&site, "e");
+    let state = (
+        get(&restored.named("race-small"), "k"),
+        values(&records(&restored.named("race-jobs"))),
+        site.path("e/race-dropped-0").exists(),
+    );
+    let state = (&*state.0, &*state.1, state.2);
+    assert!(
+        [("second", "1 2", false), ("first", "1", true)].contains(&state),
+        "{state:?}"
+    );
+}
+
+#[test]
+fn a_compacted_table_is_restored_and_updated_while_new_keys_and_timers_are_pushed() {
+    let (site, cluster) = (Site::new(), cluster("busy"));
+    let push = format!("push d {cluster} --groups --create");
+    site.kafka(&format!("create busy 1 {EAGER_COMPACTION}"));
+    let store = open(&site, "d");
+    let table = store.topic("busy", Table).unwrap();
+    let queue = store.topic("busy-jobs", Queue).unwrap();
+    table.send("k", "first").unwrap();
+    site.run(&push);
+    table.send("k", "second").unwrap();
+    compact_first_value(&site, &push, &table);
+
+    let _pusher = site.spawn(&format!("{push} --follow"));
+    let pull = format!("pull e {cluster} --groups");
+    let mut sent = 0;
+    std::thread::scope(|scope| {
+        let pulls = scope.spawn(|| [site.run(&pull), site.run(&pull), site.run(&pull)]);
+        while !pulls.is_finished() {
+            table.send(format!("new{sent}"), "v").unwrap();
+            let later = When::After(Duration::from_hours(1));
+            queue
+                .send_later(Message::unkeyed("v"), later, None, WAIT)
+                .unwrap();
+            sent += 1;
+            std::thread::sleep(Duration::from_millis(2));
+        }
+    });
+    let restored = open(&site, "e").named("busy");
+    assert_eq!(get(&restored, "k"), "second");
+    let keys = records(&restored)
+        .into_iter()
+        .filter_map(|row| row.key.clone());
+    let keys: Vec<_> = keys.filter(|key| key.starts_with(b"new")).collect();
+    let expected = (0..keys.len()).map(|number| format!("new{number}").into_bytes());
+    assert!(!keys.is_empty() && expected.eq(keys));
 }

@@ -113,6 +113,7 @@ fn pull(args: &PullArgs) -> Exit {
         audits: Audits::default(),
         misses: Misses::new("--skip-gaps", args.skip_gaps),
         claims: store::Claims::default(),
+        rounds: store::Rounds::default(),
     };
     tell_done(puller.manager.report());
     config_args::warn(puller.manager.report());
@@ -153,6 +154,7 @@ struct Puller<'a> {
     audits: Audits,
     misses: Misses,
     claims: store::Claims,
+    rounds: store::Rounds,
 }
 
 impl Puller<'_> {

@@ -9,6 +9,7 @@ use klog::{ErrorKind, Log, Offset, TimestampMs, TopicKind, TopicPartition};
 use rdkafka::message::Message;
 
 use super::plan::LogPlan;
+use super::rounds::Fetched;
 use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Activity, Fault, Outcome, Stopwatch, fatal};
 use crate::cluster::fingerprint::{Fingerprint, committed_cursor, last_record};
@@ -192,7 +193,7 @@ impl Puller<'_> {
 
     /// Whether the records that a table has cannot be completed to those of the state.
     fn needs_whole_copy(&self, plan: &LogPlan<'_>, log: &Arc<Log>) -> Outcome<bool> {
-        if !plan.is_table() || log.end_offset() == Offset::ZERO {
+        if !plan.is_table() || log.end_offset() == Offset::ZERO || self.rounds.has_start_of(plan) {
             return Ok(false);
         }
         let Some(last) = last_record(log)?.filter(|_| !plan.is_timers() && plan.rivals.is_empty())
@@ -305,7 +306,7 @@ impl Puller<'_> {
         (plan, layout): (&LogPlan<'_>, Layout),
         is_resumed: bool,
         activity: &Activity,
-    ) -> Outcome<Arc<Log>> {
+    ) -> Outcome<(Arc<Log>, Fetched)> {
         let start = await_end(client, plan)?;
         let (log, earlier) = self.prepare_log(plan, start, is_resumed)?;
         let mut copy = self.continue_copy(client, plan, Arc::clone(&log), start)?;
@@ -318,7 +319,7 @@ impl Puller<'_> {
         let end = plan.offsets.end;
         let from = copy.next.max(start);
         let mut fetched = from;
-        let mut unreported = 0;
+        let (mut count, mut unreported) = (0, 0);
         let mut scanned = Ok(());
         if from < end {
             scanned = client.scan(&plan.target, rdkafka::Offset::Offset(from.0), |record| {
@@ -333,6 +334,7 @@ impl Puller<'_> {
                 if !plan.excluded.contains(offset.0) {
                     fetched = offset.next();
                 }
+                count += u64::from(plan.is_counted(offset));
                 unreported += 1;
                 if unreported == 1000 {
                     activity.advance(std::mem::take(&mut unreported), end - offset);
@@ -344,6 +346,6 @@ impl Puller<'_> {
         *self.pulled.entry(plan.name.clone()).or_default() += copy.records;
         written?;
         activity.advance(unreported, 0);
-        Ok(log)
+        Ok((log, Fetched { from, count }))
     }
 }

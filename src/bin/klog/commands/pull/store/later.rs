@@ -88,7 +88,7 @@ impl Rivals {
 pub(super) struct LaterKeys {
     keys: BTreeMap<Vec<u8>, LaterKey>,
     /// Whether the restored log shows that compaction has not reached the rivals.
-    is_uncompacted: bool,
+    pub(super) is_uncompacted: bool,
     /// The number of restored records, if they were counted.
     pub(super) records: Option<u64>,
 }

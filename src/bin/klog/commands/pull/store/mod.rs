@@ -6,6 +6,7 @@ mod empty;
 mod later;
 mod plan;
 mod report;
+mod rounds;
 mod standby;
 mod survey;
 mod take_over;
@@ -28,10 +29,12 @@ use crate::cluster::offsets_logs;
 use crate::cluster::ranges::{Counts, Gaps, RANGES_MAX};
 use crate::cluster::state::State;
 use crate::output::terminal::warn_once;
+use crate::select::OFFSETS_TOPIC;
 pub(super) use destination::Destination;
 use later::LaterKeys;
 use plan::LogPlan;
-use standby::Earlier;
+pub(super) use rounds::Rounds;
+use rounds::{Beginning, Fetched};
 pub(super) use standby::unseal;
 use survey::{Observed, Verdict};
 pub(super) use take_over::Claims;
@@ -70,6 +73,18 @@ impl Puller<'_> {
         destination: &Destination,
         activity: &Activity,
     ) -> Outcome<bool> {
+        self.rounds = Rounds::default();
+        loop {
+            let is_store = self.restore_latest(destination, activity)?;
+            if !self.rounds.needs_another() {
+                return Ok(is_store);
+            }
+            self.rounds.begin_next();
+        }
+    }
+
+    /// One of the [`Rounds`] of [`Self::restore`].
+    fn restore_latest(&mut self, destination: &Destination, activity: &Activity) -> Outcome<bool> {
         let args = self.args;
         let progress_log = TopicPartition::new(&*args.progress_topic, 0);
         let isolation = [("isolation.level", "read_uncommitted")];
@@ -157,7 +172,8 @@ impl Puller<'_> {
             self.check_copies(client, &plans, destination)?;
             // Unconfirmed progress may belong to an open transaction, which only the fence ends.
             if !earlier.is_unconfirmed(&source) {
-                self.check_cluster(client, &state, &plans, destination, activity)?;
+                let is_resumed = destination.is_unfinished()?;
+                self.check_cluster(client, &state, &plans, is_resumed, activity)?;
             }
             let (take_over, ledger) = TakeOver::claim(
                 self.settings,
@@ -304,14 +320,13 @@ impl Puller<'_> {
         client: &Client,
         state: &State,
         plans: &[LogPlan<'_>],
-        destination: &Destination,
+        is_resumed: bool,
         activity: &Activity,
     ) -> Outcome<()> {
         if self.args.skip_gaps {
             return Ok(());
         }
         report::check_refused(state, &self.args.topics)?;
-        let is_resumed = destination.is_unfinished()?;
         for plan in plans {
             report::check_lost_jobs(plan)?;
             self.check_gap(client, plan, is_resumed)?;
@@ -320,6 +335,25 @@ impl Puller<'_> {
             report::check_doubtful_keys(plan, &later, false)?;
         }
         Ok(())
+    }
+
+    /// Must follow the copy of a table. Asks for another round if records that were pushed meanwhile may have displaced some of it.
+    fn check_growth(
+        &mut self,
+        client: &Client,
+        plan: &LogPlan<'_>,
+        fetched: Fetched,
+        activity: &Activity,
+    ) -> Outcome<()> {
+        let is_complete = self.rounds.add_table(plan, fetched);
+        if is_complete || client.range(&plan.target)?.1 <= plan.seen_end {
+            return Ok(());
+        }
+        // A pusher with a backlog sends no next state soon. But compaction may not have reached the start of that backlog yet.
+        if LaterKeys::predict(client, plan, |_| true, activity)?.is_uncompacted {
+            return Ok(());
+        }
+        Ok(self.rounds.doubt(plan, self.args.skip_gaps)?)
     }
 
     fn restore_found(
@@ -346,18 +380,32 @@ impl Puller<'_> {
             }
             checked => checked?,
         }
-        self.check_cluster(client, &state, &plans, destination, activity)?;
-        let is_resumed = destination.is_unfinished()?;
-        let earlier = Earlier::of(&self.manager, dir, is_resumed)?;
+        let Beginning {
+            is_resumed,
+            earlier,
+        } = self.rounds.beginning(&self.manager, dir, destination)?;
+        self.check_cluster(client, &state, &plans, is_resumed, activity)?;
         Restore::begin(&RealFs, dir)?;
         let layouts = prepare_topics(&self.manager, &state)?;
         let mut copies = Vec::new();
         for plan in plans {
+            // The other logs wait for the last round.
+            if self.rounds.needs_another() && !plan.is_table() {
+                break;
+            }
             let layout = layouts[&*plan.name.topic];
-            let log = self.copy_log(client, &state, (&plan, layout), is_resumed, activity)?;
+            let (log, fetched) =
+                self.copy_log(client, &state, (&plan, layout), is_resumed, activity)?;
             let later = LaterKeys::read(&plan, &log)?;
             report::check_doubtful_keys(&plan, &later, self.args.skip_gaps)?;
+            // A take-over has fenced the pusher.
+            if plan.is_table() && take_over.is_none() {
+                self.check_growth(client, &plan, fetched, activity)?;
+            }
             copies.push(Copied { plan, log, later });
+        }
+        if self.rounds.needs_another() {
+            return Ok(Ok(()));
         }
         if !self.args.demands_store() {
             let topics: Vec<_> = self.args.topics.iter().map(String::as_str).collect();
@@ -403,6 +451,13 @@ impl Puller<'_> {
 
 /// Declares the topics before their records are copied, so that these are stored as the store would store them.
 fn prepare_topics<'s>(manager: &Manager, state: &'s State) -> Result<BTreeMap<&'s str, Layout>> {
+    // An earlier round has created these, and the store has deleted them since. `check_state` refuses any that were there before.
+    for log in manager.logs() {
+        let name = log.partition();
+        if &*name.topic != OFFSETS_TOPIC && !state.logs.contains_key(name) {
+            manager.delete_log(name)?;
+        }
+    }
     let (mut layouts, logs) = (BTreeMap::new(), Vec::from_iter(&state.logs));
     for topic in logs.chunk_by(|a, b| a.0.topic == b.0.topic) {
         let partitions: Vec<_> = topic.iter().map(|(name, _)| (*name).clone()).collect();

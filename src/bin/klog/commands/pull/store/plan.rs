@@ -203,6 +203,13 @@ impl<'a> LogPlan<'a> {
             .is_some()
     }
 
+    /// Whether the record at an offset is among those that the state has counted.
+    pub(super) fn is_counted(&self, offset: Offset) -> bool {
+        offset.0 < self.state.target_end
+            && !self.excluded.contains(offset.0)
+            && !self.gaps.foreign.contains(offset.0)
+    }
+
     /// Returns a test of whether the record at an offset is copied.
     pub(super) fn filter(&self, keeps_finished: bool) -> impl Fn(Offset) -> bool {
         let needed = if drops_finished(&self.state.snapshot.declaration) && !keeps_finished {

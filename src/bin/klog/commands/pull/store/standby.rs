@@ -109,6 +109,7 @@ pub(super) fn new_generation(of_state: Option<Identity>) -> Result<Identity> {
 }
 
 /// The directory before a restore.
+#[derive(Clone)]
 pub(super) struct Earlier {
     file: StoreFile,
     /// Whether its seal was intact, or it had none.
