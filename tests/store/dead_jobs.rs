@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use klog::Offset;
 use klog::TopicKind::{History, Queue};
 use klog::store::{
-    JobFilter, JobState, Message, Nack, Position, Setting, SimProcess, StoreOptions, Topic,
+    Delivery, JobFilter, JobState, Message, Nack, Position, Setting, SimProcess, StoreOptions,
+    Topic,
 };
 use klog::unstable::admin;
 use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{ErrorKind, Offset};
 
 use crate::limits::fill;
 use crate::setup::*;
@@ -321,9 +322,9 @@ fn all_dead_jobs_are_discarded_after_more_requeued_ones_than_the_window_holds() 
     assert_eq!((status.waiting, status.dead), (1195, 0));
 }
 
-/// Deletes a group with 40 dead jobs and a backlog of 80 from a full store. Returns how many letters are left.
-fn letters_after_deletion(has_other_group: bool) -> usize {
-    let process = Sim::new().start_with(options());
+/// A full store whose group `w` has 40 dead jobs and a backlog of 80. The group `z` keeps all their records.
+fn with_dead_jobs_in_place(sim: &Sim) -> SimProcess {
+    let process = sim.start_with(options());
     let store = process.store();
     let queue = store.topic("q", Queue).unwrap();
     drop(queue.subscribe("z").unwrap());
@@ -342,31 +343,50 @@ fn letters_after_deletion(has_other_group: bool) -> usize {
             .unwrap();
     }
     assert!(read(&queue.dead_letters("w")).len() < 40);
-    if !has_other_group {
-        queue.delete_group("z", NOW).unwrap();
-    }
+    drop(jobs);
+    process
+}
+
+/// Deletes the group `w`, and returns how many letters are left.
+fn letters_after_deletion(process: &SimProcess) -> u64 {
+    let queue = process.store().named("q");
     queue.delete_group("w", NOW).unwrap();
-    // The backlog, and the job that is still running.
-    assert!(
-        read(&queue)
-            .iter()
-            .filter(|job| !(1..=40).contains(&job.offset.0))
-            .count()
-            == 81
-    );
-    let mut topics = store.status(NOW).unwrap().topics.into_iter();
+    // The backlog, and the job that was still running.
+    let is_live = |job: &Delivery| !(1..=40).contains(&job.offset.0);
+    assert_eq!(read(&queue).into_iter().filter(is_live).count(), 81);
+    let mut topics = process.store().status(NOW).unwrap().topics.into_iter();
     let letters = topics.find(|topic| topic.name == "q.dead.w");
-    letters.map_or(0, |topic| topic.records as usize)
+    letters.map_or(0, |topic| topic.records)
 }
 
 #[test]
 fn dead_jobs_and_the_backlog_outlast_the_last_group() {
-    assert_eq!(letters_after_deletion(false), 40);
+    let process = with_dead_jobs_in_place(&Sim::new());
+    process.store().named("q").delete_group("z", NOW).unwrap();
+    assert_eq!(letters_after_deletion(&process), 40);
 }
 
 #[test]
-fn deleting_a_group_warns_of_the_dead_jobs_that_do_not_fit() {
-    let dropped = 40 - letters_after_deletion(true);
-    let warning = format!("deleting group w drops {dropped} dead jobs");
-    assert_eq!(warnings_about(&warning).len(), 1, "{warning}");
+fn a_group_stays_until_its_dead_jobs_fit_or_are_discarded() {
+    for discards in [false, true] {
+        let sim = Sim::new();
+        let mut process = with_dead_jobs_in_place(&sim);
+        for _ in 0..2 {
+            let queue = process.store().named("q");
+            let text = "no space for the letters of";
+            fails(queue.delete_group("w", NOW), ErrorKind::LogFull, text);
+            assert_eq!(group_status(process.store()).dead, 40);
+            drop(process);
+            process = sim.start_with(options());
+        }
+        if discards {
+            let queue = process.store().named("q");
+            assert_eq!(queue.discard_jobs(&all_dead(), NOW).unwrap(), 40);
+            assert_eq!(letters_after_deletion(&process), 0);
+        } else {
+            drop(process);
+            process = sim.start_with(limited(8 << 20));
+            assert_eq!(letters_after_deletion(&process), 40);
+        }
+    }
 }

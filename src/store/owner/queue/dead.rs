@@ -15,7 +15,7 @@
 //! | A rewind to an offset after it | Stays | Stays |
 //! | A rewind to before it, once its record has expired | Stays | Stays |
 //! | A rewind that replays its record | Stays, if it is a letter | Is finished, so that it runs once |
-//! | The deletion of the group | Stays, if it is a letter | Is finished |
+//! | The deletion of the group | Stays: the deletion fails unless it becomes a letter | Is finished |
 //! | The group's lag | Does not count | Counts as one record |
 //!
 //! [`DeadJobs`] reads them, and [`DeadJobsMut`] changes them.
@@ -463,11 +463,10 @@ impl DeadJobsMut<'_> {
         Ok(target)
     }
 
-    /// Must precede the deletion of the group, which only letters outlast. Never fails for lack of space.
+    /// Must precede the deletion of the group, which only letters outlast. Fails with LOG_FULL if a dead job's letter does not fit.
     ///
     /// The letters may need the space of the records that only this group still holds, so those are finished first. The last group of a
-    /// queue finishes none, because a queue without a group keeps its records. A job that does not fit is no longer dead afterwards, as
-    /// deleting a group is a way out of a full store.
+    /// queue finishes none, because a queue without a group keeps its records.
     pub(crate) fn prepare_deletion(&mut self) -> Result<()> {
         unless_full(self.finish_requeued(|_| Ok(true)))?;
         if !DeadJobs(self.stored).awaits_move() {
@@ -480,18 +479,16 @@ impl DeadJobsMut<'_> {
             unless_full(self.operator().skip_below(source, end))?;
         }
         self.move_what_fits()?;
-        for source in partitions(self.stored.jobs()) {
-            let dropped = self.offsets_of(source, is_dead);
-            if let Some(first) = dropped.first() {
-                self.stored.context().warn(format_args!(
-                    "{}: deleting group {} drops {} dead jobs, the first at offset {first}, because the store has no space for their letters",
-                    self.stored.log(source).partition(),
-                    self.group.name(),
-                    dropped.len()
-                ));
-            }
+        let left = self.stored.jobs().failed().len();
+        if left == 0 {
+            return Ok(());
         }
-        Ok(())
+        let (topic, group) = (self.group.topic().name(), self.group.name());
+        let text = format!(
+            "cannot delete group {group} of {topic}: the store has no space for the letters of {left} dead jobs; free some space, or \
+             discard the group's dead jobs, which needs none, and delete it again"
+        );
+        Err(Error::new(ErrorKind::LogFull, text))
     }
 
     /// Each move can free the space for another, so this continues until each job has been refused since the last move.
