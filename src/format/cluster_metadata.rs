@@ -33,8 +33,8 @@ pub(crate) struct ClusterMetadata {
     pub(crate) replicas: Vec<i32>,
     /// The node whose partitions are tracked.
     pub(crate) node: Option<i32>,
-    /// The partitions that have a replica on it, by topic id.
-    pub(crate) hosted: HashMap<Uuid, BTreeSet<i32>>,
+    /// The partitions that have a replica on it, by topic id, each with the number of its replicas.
+    pub(crate) hosted: HashMap<Uuid, BTreeMap<i32, usize>>,
     /// The records of an open metadata transaction, which take effect at its end.
     transaction: Option<Vec<Change>>,
 }
@@ -94,7 +94,8 @@ impl ClusterMetadata {
                             .is_some_and(|name| **name == *watched.topic)
                 };
                 if self.node.is_some_and(|node| replicas.contains(&node)) {
-                    self.hosted.entry(id).or_default().insert(index);
+                    let hosted = self.hosted.entry(id).or_default();
+                    hosted.insert(index, replicas.len());
                 } else if let Some(hosted) = self.hosted.get_mut(&id) {
                     hosted.remove(&index);
                 }

@@ -196,28 +196,72 @@ fn a_hanging_transaction_comes_with_its_id_and_its_remedy() {
     assert_prints(&shell, "klog report data payments -o -", ">t2-open<");
 }
 
+/// Two tagged fields: the leader 2, and the replicas 2, 1 and 3.
+const THREE_REPLICAS: &[u8] = b"\x02\x01\x04\0\0\0\x02\x02\x0d\x04\0\0\0\x02\0\0\0\x01\0\0\0\x03";
+
+/// Adds a change of `plain-0` with these tagged fields to the metadata of the broker in `data`.
+fn change_partition(shell: &Shell, fields: &[u8]) {
+    let dir = shell.path().join("data");
+    let id = klog::unstable::format::partition_metadata::parse(
+        &fs::read(dir.join("plain-0/partition.metadata")).unwrap(),
+    )
+    .unwrap();
+    let partition_change = [&[1, 5, 0, 0, 0, 0, 0], &id.0[..], fields].concat();
+    crate::topic_config::append_metadata(
+        &dir,
+        crate::topic_config::METADATA_END,
+        &[&partition_change],
+    );
+}
+
+#[test]
+fn a_replicated_partition_keeps_the_brokers_high_watermark() {
+    let on_broker = |fields: &[u8]| {
+        let shell = Shell::on("configured-broker");
+        change_partition(&shell, fields);
+        shell.run("sed -i 's/^plain 0 .*/plain 0 60/' data/replication-offset-checkpoint");
+        shell
+    };
+    let committed = "klog cat data plain --committed | wc -l";
+    assert_eq!(on_broker(&[0]).run(committed).trim(), "100");
+
+    let shell = on_broker(THREE_REPLICAS);
+    assert_eq!(shell.run(committed).trim(), "60");
+    assert_eq!(shell.run("klog cat data plain | wc -l").trim(), "100");
+    let manager = klog::Manager::open_dir(shell.path().join("data")).unwrap();
+    let partition = klog::TopicPartition::new("plain", 0);
+    let log = manager.get_or_create_log(&partition, &klog::CreateOptions::default());
+    assert_eq!(log.unwrap().high_watermark(), klog::Offset(60));
+    manager.close().unwrap();
+    assert_eq!(shell.run(committed).trim(), "60");
+
+    let store = klog::Store::open(shell.path().join("data")).unwrap();
+    let mut options = klog::store::SubscribeOptions::default();
+    options.stop_at_end = true;
+    let endless = &klog::Patience::ENDLESS;
+    let reader = store.named("plain").subscribe_with(None, &options, endless);
+    let reader = reader.unwrap();
+    assert_eq!(
+        std::iter::from_fn(|| reader.receive(endless).ok()).count(),
+        60
+    );
+    store.close().unwrap();
+
+    shell.run("klog config data plain --release-high-watermark");
+    assert_eq!(shell.run(committed).trim(), "100");
+}
+
 #[test]
 fn adopt_warns_about_other_replicas() {
     let adopt = |replicas: &[u8]| {
         let shell = Shell::on("configured-broker");
         shell.run("rm data/plain-0/0*; echo v | klog append own plain-0 --create --template %v");
-        let dir = shell.path().join("data");
-        let id = klog::unstable::format::partition_metadata::parse(
-            &fs::read(dir.join("plain-0/partition.metadata")).unwrap(),
-        )
-        .unwrap();
-        let partition_change = [&[1, 5, 0, 0, 0, 0, 0], &id.0[..], replicas].concat();
-        crate::topic_config::append_metadata(
-            &dir,
-            crate::topic_config::METADATA_END,
-            &[&partition_change],
-        );
+        change_partition(&shell, replicas);
         shell.run("klog adopt own data plain-0 2>&1")
     };
     let said = adopt(&[0]);
     assert!(!said.contains("warning"), "{said}");
-    // Two tagged fields: the leader 2, and the replicas 2, 1 and 3.
-    let said = adopt(b"\x02\x01\x04\0\0\0\x02\x02\x0d\x04\0\0\0\x02\0\0\0\x01\0\0\0\x03");
+    let said = adopt(THREE_REPLICAS);
     assert!(
         said.contains("brokers [2, 3] also") && said.contains("on every replica"),
         "{said}"

@@ -1,7 +1,7 @@
 //! Finds out whether the log directories belong to a Kafka broker, and reads the configuration of its topics from its KRaft metadata log.
 
 use std::cell::OnceCell;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 use super::metadata_log;
@@ -84,6 +84,8 @@ enum Metadata {
         /// The topic defaults that were set for the cluster or for this broker at run time.
         defaults: DynamicDefaults,
         partition_counts: HashMap<Uuid, i32>,
+        /// The partitions of this broker that have a replica on another one too, by topic id and number.
+        replicated: HashSet<(Uuid, i32)>,
         is_shared: bool,
     },
 }
@@ -115,10 +117,10 @@ impl BrokerView {
             .map(|dir| dir.join(format!("{CLUSTER_METADATA_TOPIC}-0")))
             .find(is_there);
         let metadata = match &found {
-            Some(path) => metadata_log::read(fs, path, None)
+            Some(path) => read_for_node(fs, dirs, path)
                 // One retry, because a live broker may have been appending, or deleting a snapshot.
-                .or_else(|_| metadata_log::read(fs, path, None))
-                .and_then(|metadata| parse(&metadata, node_id(fs, dirs)))
+                .or_else(|_| read_for_node(fs, dirs, path))
+                .and_then(|metadata| parse(&metadata))
                 .unwrap_or_else(|e| Metadata::Unusable(e.context(path.display()))),
             None if is_formatted => Metadata::Absent,
             None => Metadata::NoBroker,
@@ -139,10 +141,24 @@ impl BrokerView {
         partition: &TopicPartition,
     ) -> Option<Vec<i32>> {
         let own = node_id(fs, dirs)?;
-        let replicas = metadata_log::read(fs, self.metadata_dir.as_ref()?, Some(partition))
+        let mut metadata = ClusterMetadata::default();
+        metadata.watched = Some(partition.clone());
+        let replicas = metadata_log::read(fs, self.metadata_dir.as_ref()?, metadata)
             .ok()?
             .replicas;
         (!replicas.is_empty()).then(|| replicas.into_iter().filter(|node| *node != own).collect())
+    }
+
+    /// Whether the metadata shows that another broker has a replica of the partition.
+    pub(super) fn is_replicated(&self, partition: &TopicPartition) -> bool {
+        let Metadata::Intact {
+            topics, replicated, ..
+        } = &self.metadata
+        else {
+            return false;
+        };
+        let topic = topics.get(&*partition.topic);
+        topic.is_some_and(|(id, _)| replicated.contains(&(*id, partition.partition)))
     }
 
     /// The partitions that the metadata log in `dir` assigns to the broker whose log directories are `dirs`. Empty if it cannot be read.
@@ -151,13 +167,11 @@ impl BrokerView {
         dirs: &[PathBuf],
         dir: &Path,
     ) -> Vec<TopicPartition> {
-        let mut metadata = ClusterMetadata::default();
-        metadata.node = node_id(fs, dirs);
-        let metadata = metadata_log::read_into(fs, dir, metadata).unwrap_or_default();
+        let metadata = read_for_node(fs, dirs, dir).unwrap_or_default();
         let mut found = Vec::new();
         for (id, topic) in &metadata.topics {
             let hosted = metadata.hosted.get(id).into_iter().flatten();
-            found.extend(hosted.map(|index| TopicPartition::new(topic.as_str(), *index)));
+            found.extend(hosted.map(|(index, _)| TopicPartition::new(topic.as_str(), *index)));
         }
         found.sort();
         found
@@ -281,9 +295,16 @@ fn node_id(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Option<i32> {
     })
 }
 
-/// Extracts the topics' overrides and the dynamic defaults that apply to the broker `node_id`.
-fn parse(metadata: &ClusterMetadata, node_id: Option<i32>) -> Result<Metadata> {
-    let brokers = &metadata.broker_configs;
+/// Reads the metadata log in `dir`, with the partitions of the broker whose log directories are `dirs`.
+fn read_for_node(fs: &dyn FileSystem, dirs: &[PathBuf], dir: &Path) -> Result<ClusterMetadata> {
+    let mut metadata = ClusterMetadata::default();
+    metadata.node = node_id(fs, dirs);
+    metadata_log::read(fs, dir, metadata)
+}
+
+/// Extracts the topics' overrides, and the dynamic defaults and the replicas of the broker for which `metadata` was read.
+fn parse(metadata: &ClusterMetadata) -> Result<Metadata> {
+    let (brokers, node_id) = (&metadata.broker_configs, metadata.node);
     if node_id.is_none() && brokers.keys().any(|name| !name.is_empty()) {
         return Err(Error::new(
             ErrorKind::CorruptState,
@@ -309,7 +330,16 @@ fn parse(metadata: &ClusterMetadata, node_id: Option<i32>) -> Result<Metadata> {
         .iter()
         .map(|(id, name)| (name.clone(), (*id, overrides(name))));
     let counts = metadata.partition_counts.iter();
+    let mut replicated = HashSet::new();
+    for (id, hosted) in &metadata.hosted {
+        for (index, replicas) in hosted {
+            if *replicas > 1 {
+                replicated.insert((*id, *index));
+            }
+        }
+    }
     Ok(Metadata::Intact {
+        replicated,
         partition_counts: counts.map(|(id, count)| (*id, *count)).collect(),
         is_shared: metadata.brokers.len() > 1,
         topics: topics.collect(),

@@ -12,26 +12,16 @@ use crate::format::decoder::RecordDecoder;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::{FileSystem, OpenMode};
 use crate::segment::{BatchReader, Consumer, Step};
-use crate::types::{Offset, TopicPartition};
+use crate::types::Offset;
 
 /// KRaft's limit for one batch.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 /// The type of the control record that ends a snapshot.
 const SNAPSHOT_FOOTER: i16 = 4;
 
-/// Reads the metadata in the partition directory `dir`. If a `watched` partition is given, the result also lists its replicas.
+/// Reads the metadata in the partition directory `dir` into `metadata`. The caller passes that empty, except for the fields that select a
+/// partition or a node to track.
 pub(super) fn read(
-    fs: &dyn FileSystem,
-    dir: &Path,
-    watched: Option<&TopicPartition>,
-) -> Result<ClusterMetadata> {
-    let mut metadata = ClusterMetadata::default();
-    metadata.watched = watched.cloned();
-    read_into(fs, dir, metadata)
-}
-
-/// As `read`, but fills in `metadata`. The caller passes that empty, except for the fields that select a partition or a node to track.
-pub(super) fn read_into(
     fs: &dyn FileSystem,
     dir: &Path,
     metadata: ClusterMetadata,

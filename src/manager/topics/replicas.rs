@@ -4,6 +4,9 @@
 //! mark until a call clears it. Otherwise a program that once opened the log as an ordinary one would move the high watermark to the log
 //! end, and so commit records that are not replicated. The checkpoints cannot replace the mark: after a crash, any log may have a high
 //! watermark below its log end.
+//!
+//! A broker's partition has no mark. It keeps its high watermark if the broker's metadata shows another replica, because the cluster may
+//! still truncate the records above it. A sole replica commits each record at once, so its checkpoint would only lag.
 
 use super::Topics;
 use crate::config::Purpose;
@@ -37,7 +40,8 @@ impl Topics {
 
     /// If a log that was just loaded is a replica, sets its high watermark to the checkpointed one, from where only the program moves it.
     pub(in crate::manager) fn hold_replica(&self, log: &Log) {
-        if self.is_replica(log.partition()) {
+        let partition = log.partition();
+        if self.is_replica(partition) || self.stored.lock().is_replicated_by_broker(partition) {
             log.make_watermark_manual();
         }
     }

@@ -190,6 +190,12 @@ impl StoredTopics {
         self.broker.offsets()
     }
 
+    /// Whether the partition is a broker's, and another broker has a replica of it.
+    pub(super) fn is_replicated_by_broker(&self, partition: &TopicPartition) -> bool {
+        self.broker.is_replicated(partition)
+            && matches!(self.facts(partition).provenance, Provenance::Broker(..))
+    }
+
     pub(super) fn broker_topic(&self, topic: &str) -> BrokerTopic {
         self.broker.topic(topic)
     }

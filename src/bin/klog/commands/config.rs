@@ -269,7 +269,10 @@ fn alter(
 ) -> Result<(Described, Vec<Finding>)> {
     let delete: Vec<&str> = args.delete.iter().map(String::as_str).collect();
     let change = |manager: &Manager| {
-        manager.alter_topic_config(topic, set, &delete)?;
+        // A broker's topic refuses even an empty change, but its high watermark can be released.
+        if !(args.set.is_empty() && delete.is_empty()) {
+            manager.alter_topic_config(topic, set, &delete)?;
+        }
         if args.release_high_watermark {
             for partition in partitions {
                 manager.release_high_watermark(&manager.log(partition)?)?;
