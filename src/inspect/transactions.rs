@@ -66,7 +66,7 @@ pub fn transactional_ids(
     state: &Arc<Log>,
     wanted: &BTreeSet<ProducerId>,
 ) -> Result<BTreeMap<ProducerId, String>> {
-    let mut cursor = state.cursor(state.start_offset(), CursorOptions::stored());
+    let mut cursor = state.unwatched_cursor(state.start_offset(), CursorOptions::stored());
     let mut found = BTreeMap::new();
     loop {
         let records = cursor.next_records(PAGE)?;

@@ -38,7 +38,7 @@ impl SpareCursors {
             batch_bytes_max: self.batch_bytes_max,
             ..CursorOptions::stored()
         };
-        Box::new(log.cursor(offset, options).without_refresh())
+        Box::new(log.unwatched_cursor(offset, options).without_refresh())
     }
 
     /// Runs `work` with a cursor at `offset`. Never waits for another thread.

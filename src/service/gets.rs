@@ -36,7 +36,7 @@ impl Gets {
                 isolation,
                 ..CursorOptions::default()
             };
-            Box::new(log.cursor(offset, options))
+            Box::new(log.unwatched_cursor(offset, options))
         });
         cursor.update_limits();
         let result = get(&mut cursor);

@@ -214,3 +214,33 @@ fn a_group_keeps_no_deleted_key_without_an_error() {
     }
     assert!(errors > 10, "{errors}");
 }
+
+#[test]
+fn a_subscription_without_a_group_fails_only_if_it_lags() {
+    for restarts in [false, true] {
+        let sim = Sim::new();
+        let mut owner = start(&sim);
+        let client = start(&sim);
+        let topic = client.store().topic("t", Table).unwrap();
+        put(&topic, b'a', Some("1"));
+        let slow = reader(&topic, |_| ());
+        assert_eq!(drain(&slow).len(), 1);
+        put(&topic, b'a', None);
+        expire_tombstones(&sim, &owner);
+        if restarts {
+            drop(owner);
+            owner = start(&sim);
+        }
+        assert_told(&slow);
+
+        // The gaps that compaction has left fail neither a new reader, nor one that keeps up.
+        let new = reader(&topic, |_| ());
+        assert!(drain(&new).iter().all(|record| record.value.is_some()));
+        put(&topic, b'u', None);
+        assert_eq!(drain(&new).len(), 1);
+        sim.clock.advance(2 * DAY_MS);
+        owner.tick();
+        put(&topic, b'a', Some("2"));
+        assert_eq!(drain(&new).len(), 1);
+    }
+}

@@ -1,6 +1,6 @@
-//! Lets a consumer group notice that compaction has removed a tombstone before the group read it.
+//! Lets a reader notice that compaction has removed a tombstone before it was read.
 //!
-//! Such a group may have read the key's value, and would keep it for ever. So before the cleaner removes tombstones, it stores their last
+//! Such a reader may have read the key's value, and would keep it for ever. So before the cleaner removes tombstones, it stores their last
 //! offset and the time in `klog.properties`. A group whose position is at or below that offset fails once:
 //!
 //! - at the next call of its open cursor;
@@ -9,6 +9,8 @@
 //!
 //! So a commit's time says whether the group knew of the removal. The stored time is not before any earlier commit, whatever the clock has
 //! done. A commit that follows the removal gets a later time only if the group knew of it.
+//!
+//! A reader without a group has no commit, so the time at which it began to read decides: see [`Log::removal_missed_since`].
 
 use std::collections::BTreeMap;
 
@@ -105,7 +107,26 @@ impl Log {
         self.now().max(latest.first_later_time())
     }
 
-    /// The error for a group at `position`, if it may have missed one of the `removed` tombstones.
+    /// Returns the latest removal, if a reader that began at `since` and is now at `position` may have read a value that one of its
+    /// tombstones had deleted.
+    ///
+    /// Compaction removes the value `delete.retention.ms` before its tombstone, so a shorter read misses nothing. That period starts with
+    /// the pass that removes the value, which takes some time itself. So only half of it counts as safe.
+    pub(crate) fn removal_missed_since(
+        &self,
+        since: TimestampMs,
+        position: Offset,
+    ) -> Result<Option<RemovedTombstones>> {
+        let safe_ms = self.config().delete_retention_ms / 2;
+        let safe_until = TimestampMs(since.0.saturating_add(safe_ms));
+        if self.now() <= safe_until || !self.reports_removed_tombstones() {
+            return Ok(None);
+        }
+        let removed = self.read_removed_tombstones()?;
+        Ok(removed.filter(|removed| removed.time > safe_until && position <= removed.last_offset))
+    }
+
+    /// The error for a reader at `position`, if it may have missed one of the `removed` tombstones.
     pub(crate) fn missed_tombstones(
         &self,
         removed: RemovedTombstones,

@@ -257,9 +257,7 @@ impl Cursor {
         if !is_between_batches || self.has_missed_truncation() {
             return Ok(false);
         }
-        if self.tombstones.is_some() {
-            self.check_tombstones(self.next)?;
-        }
+        self.check_tombstones(self.next)?;
         self.decoded.clear();
         self.returned = 0;
         Ok(true)

@@ -132,7 +132,7 @@ pub struct Cursor {
     /// A copy of `truncations` that another thread can read. When a consumer of a read-only log commits an offset, the copy shows whether
     /// its cursor has seen the latest truncation.
     shared_truncations: Option<SharedTruncations>,
-    /// Detects that compaction has removed tombstones which the cursor has not read. Present for the cursor of a consumer group.
+    /// Detects that compaction has removed tombstones which the cursor has not read. Absent in klog's own reads.
     tombstones: Option<Box<TombstoneWatch>>,
     /// See [`Self::skipped`].
     skipped: u64,
@@ -151,8 +151,20 @@ struct CurrentBatch {
 
 impl Log {
     /// Creates a cursor at the offset `start`. The offset is not checked until the first read.
+    ///
+    /// If it lags so far that compaction removes a tombstone which it has yet to read, one read fails with OFFSET_OUT_OF_RANGE. The
+    /// position stays, so the next read continues there.
     #[must_use]
     pub fn cursor(self: &Arc<Self>, start: Offset, options: CursorOptions) -> Cursor {
+        let mut cursor = self.unwatched_cursor(start, options);
+        cursor.tombstones = Some(TombstoneWatch::without_group());
+        cursor
+    }
+
+    /// As [`Self::cursor`], but removed tombstones fail no read. The caller keeps no values, or checks for those itself.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn unwatched_cursor(self: &Arc<Self>, start: Offset, options: CursorOptions) -> Cursor {
         let mut decoder = RecordDecoder::new();
         set_limits(&mut decoder, self, options);
         Cursor {
@@ -271,6 +283,11 @@ impl Cursor {
 
     /// Moves to `offset`, which the next call checks. Earlier truncations are no longer reported.
     pub fn seek(&mut self, offset: Offset) {
+        if offset != self.position()
+            && let Some(watch) = &mut self.tombstones
+        {
+            watch.note_jump();
+        }
         self.set_truncations(self.log.published.truncations());
         self.skip_below = offset;
         self.next = offset;
@@ -351,9 +368,7 @@ impl Cursor {
         if self.has_missed_truncation() {
             self.handle_truncation()?;
         }
-        if self.tombstones.is_some() {
-            self.check_tombstones(self.position())?;
-        }
+        self.check_tombstones(self.position())?;
         // Return the records that the caller has given back first.
         if self.returned < self.decoded.len() {
             self.decoded.drain(..self.returned);

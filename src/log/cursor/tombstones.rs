@@ -1,22 +1,49 @@
-//! Makes the cursor of a consumer group fail once if compaction removes a tombstone ahead of it. `log/api/tombstones.rs` has the rule.
+//! Makes a cursor fail once if compaction removes a tombstone ahead of it. `log/api/tombstones.rs` has the rule.
 //!
 //! A *removal* is the record that the cleaner stores before it removes tombstones: their last offset, and the time.
 
 use super::Cursor;
 use crate::error::{Error, Result};
 use crate::format::log_properties::RemovedTombstones;
-use crate::types::Offset;
+use crate::types::{Offset, TimestampMs};
 
 /// What a cursor knows of the removals in its log.
 pub(super) struct TombstoneWatch {
-    group: String,
-    /// The latest removal, while the group has not been checked against it. That waits for as long as the cursor is beyond the
-    /// tombstones, because the group may still seek or commit below them.
-    unchecked: Option<RemovedTombstones>,
-    /// The latest removal when the log was last asked.
-    known: Option<RemovedTombstones>,
-    /// [`Cursor::counters`] before `known` was read. The cleaner stores a removal before they change, so none is missed.
+    reader: Reader,
+    /// [`Cursor::counters`] before the log was last asked. The cleaner stores a removal before they change, so none is missed.
     counters: (u64, u64),
+}
+
+enum Reader {
+    Group {
+        name: String,
+        /// The latest removal, while the group has not been checked against it. That waits for as long as the cursor is beyond the
+        /// tombstones, because the group may still seek or commit below them.
+        unchecked: Option<RemovedTombstones>,
+        /// The latest removal when the log was last asked.
+        known: Option<RemovedTombstones>,
+    },
+    /// A reader without a group, which is checked only for the values that this cursor has read.
+    Plain {
+        /// The time of the first read since the cursor was opened, was moved or has reported a removal.
+        reads_since: Option<TimestampMs>,
+    },
+}
+
+impl TombstoneWatch {
+    pub(super) fn without_group() -> Box<Self> {
+        Box::new(Self {
+            reader: Reader::Plain { reads_since: None },
+            counters: (0, 0),
+        })
+    }
+
+    /// Must follow a seek to another position. A caller that jumps keeps no state of the records in their order.
+    pub(super) fn note_jump(&mut self) {
+        if let Reader::Plain { reads_since } = &mut self.reader {
+            *reads_since = None;
+        }
+    }
 }
 
 impl Cursor {
@@ -28,12 +55,12 @@ impl Cursor {
         let counters = self.counters();
         let known = self.log.read_removed_tombstones()?;
         self.log.note_checked_tombstones(group, known);
-        self.tombstones = Some(Box::new(TombstoneWatch {
-            group: group.to_owned(),
+        let reader = Reader::Group {
+            name: group.to_owned(),
             unchecked: None,
             known,
-            counters,
-        }));
+        };
+        self.tombstones = Some(Box::new(TombstoneWatch { reader, counters }));
         Ok(known)
     }
 
@@ -51,26 +78,21 @@ impl Cursor {
     /// Fails if tombstones at or after `position` were removed since the last check. It does so even if the buffer still has them,
     /// because the cursor may be closed before it returns them. At offset 0 it only drops what it has read ahead, which may be a value
     /// whose tombstone is gone.
+    #[inline]
     pub(super) fn check_tombstones(&mut self, position: Offset) -> Result<()> {
-        let counters = self.counters();
-        let Some(watch) = &mut self.tombstones else {
+        let Some(watch) = &self.tombstones else {
             return Ok(());
         };
-        if watch.counters != counters {
-            let latest = self.log.read_removed_tombstones()?;
-            if latest != watch.known {
-                watch.unchecked = latest;
-            }
-            (watch.known, watch.counters) = (latest, counters);
+        let is_settled = match watch.reader {
+            Reader::Group { unchecked, .. } => unchecked.is_none(),
+            Reader::Plain { reads_since } => reads_since.is_some(),
+        };
+        if is_settled && watch.counters == self.counters() {
+            return Ok(());
         }
-        let Some(removed) = watch
-            .unchecked
-            .take_if(|removed| position <= removed.last_offset)
-        else {
+        let Some(removed) = self.take_removal(position)? else {
             return Ok(());
         };
-        self.log
-            .note_checked_tombstones(&watch.group, Some(removed));
         if position == Offset::ZERO {
             self.seek(position);
             return Ok(());
@@ -79,6 +101,50 @@ impl Cursor {
             Some(error) => Err(error),
             None => Ok(()),
         }
+    }
+
+    /// Returns a removal that concerns a reader at `position`. Each is returned once.
+    #[cold]
+    fn take_removal(&mut self, position: Offset) -> Result<Option<RemovedTombstones>> {
+        let counters = self.counters();
+        let Some(watch) = &mut self.tombstones else {
+            return Ok(None);
+        };
+        let log = &self.log;
+        let removed = match &mut watch.reader {
+            Reader::Group {
+                name,
+                unchecked,
+                known,
+            } => {
+                if watch.counters != counters {
+                    let latest = log.read_removed_tombstones()?;
+                    if latest != *known {
+                        *unchecked = latest;
+                    }
+                    *known = latest;
+                }
+                let removed = unchecked.take_if(|removed| position <= removed.last_offset);
+                if removed.is_some() {
+                    log.note_checked_tombstones(name, removed);
+                }
+                removed
+            }
+            Reader::Plain { reads_since } => {
+                let Some(since) = *reads_since else {
+                    *reads_since = Some(log.now());
+                    watch.counters = counters;
+                    return Ok(None);
+                };
+                let removed = log.removal_missed_since(since, position)?;
+                if removed.is_some() {
+                    *reads_since = None;
+                }
+                removed
+            }
+        };
+        watch.counters = counters;
+        Ok(removed)
     }
 
     /// Fills the buffer as [`Self::fill`] does, and returns whether there were any batches. Fails without advancing if compaction has
@@ -91,7 +157,7 @@ impl Cursor {
         self.fill_until_checked(max_records)
     }
 
-    /// The part of [`Self::fill_checking_tombstones`] for a consumer group's cursor.
+    /// The part of [`Self::fill_checking_tombstones`] for a cursor that watches for removals.
     fn fill_until_checked(&mut self, max_records: usize) -> Result<bool> {
         loop {
             let from = self.next;

@@ -237,7 +237,9 @@ impl Shard {
             control_records: ControlRecords::Show,
             ..CursorOptions::stored()
         };
-        let mut cursor = log.cursor(Offset(self.next), options).without_refresh();
+        let mut cursor = log
+            .unwatched_cursor(Offset(self.next), options)
+            .without_refresh();
         loop {
             match cursor.next_records(1024) {
                 Ok(records) if records.is_empty() => break,

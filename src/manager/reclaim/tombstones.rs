@@ -111,7 +111,7 @@ fn for_each_record(
     mut visit: impl FnMut(&Record<'_>, u64),
 ) -> Result<()> {
     let (mut next, end) = (from.max(log.start_offset()), log.end_offset());
-    let mut cursor = log.cursor(next, CursorOptions::stored());
+    let mut cursor = log.unwatched_cursor(next, CursorOptions::stored());
     while next < end {
         let records = cursor.next_records(1000)?;
         if records.is_empty() {

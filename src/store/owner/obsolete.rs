@@ -41,7 +41,9 @@ fn replaced_bytes(topic: &Topic, log: &Arc<Log>, sample_bytes: u64) -> u64 {
             let seed = (log.partition(), base.0, number);
             let random = BuildHasherDefault::<DefaultHasher>::new().hash_one(seed) % offsets;
             let offset = base + ((number * offsets + random) / samples).cast_signed();
-            if let Ok(records) = log.cursor(offset, CursorOptions::stored()).next_records(1)
+            if let Ok(records) = log
+                .unwatched_cursor(offset, CursorOptions::stored())
+                .next_records(1)
                 && let Some(record) = records.get(0).filter(|record| record.offset < end)
                 && let Ok(Some(latest)) = topic.key_index().latest(record.key.unwrap_or_default())
                 && latest.offset > record.offset

@@ -262,7 +262,7 @@ impl Found for Freed {
 /// What retention frees of the records at the start of `offsets`, as far as they have expired. Counting stops at `enough`.
 pub(crate) fn freed_by_expiry(log: &Arc<Log>, offsets: Range<Offset>, enough: u64) -> Result<u64> {
     let max_age = MaxAge::of(log);
-    let mut cursor = log.cursor(offsets.start, CursorOptions::stored());
+    let mut cursor = log.unwatched_cursor(offsets.start, CursorOptions::stored());
     let mut freed = 0;
     while freed < enough {
         let records = cursor.next_records(1)?;
@@ -288,7 +288,7 @@ pub(crate) fn freed_by_finishing(
         return Ok(0);
     }
     let needed = manager.needed_by_others(log, group)?;
-    let mut cursor = log.cursor(log.start_offset(), CursorOptions::stored());
+    let mut cursor = log.unwatched_cursor(log.start_offset(), CursorOptions::stored());
     let mut freed = 0;
     for range in ranges {
         cursor.seek(range.start.max(log.start_offset()));

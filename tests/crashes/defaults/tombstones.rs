@@ -1,4 +1,4 @@
-//! If a tombstone is gone after a crash, a group that has not read it fails once.
+//! If a tombstone is gone after a crash, a group that has not read it fails once. So does an open cursor without a group.
 
 use klog::{
     CleanOptions, CursorOptions, ErrorKind, Manager, Offset, OffsetReset, Roll, WriteDurability,
@@ -107,4 +107,48 @@ fn a_group_below_a_removed_tombstone_fails_once_after_any_crash() {
             }
         }
     });
+}
+
+/// Compacts a table in which the value at offset 0 is deleted, and later removes that tombstone. `meanwhile` runs after each step.
+fn delete_first_key(machine: &Machine, manager: &Manager, mut meanwhile: impl FnMut(u8)) {
+    let log = log(manager, 0);
+    for key in ["deleted", "a", "b", "c"] {
+        put(&log, key, Some(b"value")).unwrap();
+    }
+    meanwhile(0);
+    put(&log, "deleted", None).unwrap();
+    compact(manager);
+    machine.clock.advance(1001);
+    meanwhile(1);
+    put(&log, "last", Some(b"value")).unwrap();
+    compact(manager);
+    assert_eq!(offsets(&log), [1, 2, 3, 5]);
+}
+
+#[test]
+fn a_cursor_without_a_group_fails_once_only_if_it_may_keep_a_deleted_key() {
+    let machine = Machine::new();
+    let manager = machine.open(KEYS);
+    let open = || log(&manager, 0).cursor(Offset::ZERO, CursorOptions::default());
+    let [mut slow, mut moved, mut follower, mut late, unused] = [(); 5].map(|()| open());
+    delete_first_key(&machine, &manager, |step| {
+        if step == 0 {
+            for cursor in [&mut slow, &mut moved, &mut follower] {
+                assert_eq!(cursor.next_records(2).unwrap().len(), 2);
+            }
+        } else {
+            while !follower.next_records(100).unwrap().is_empty() {}
+            assert_eq!(late.next_records(1).unwrap().len(), 1);
+        }
+    });
+    // A seek to the same position changes nothing.
+    slow.seek(Offset(2));
+    let error = slow.next_records(100).map(drop).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::OffsetOutOfRange, "{error}");
+    assert_eq!((error.offset(), slow.position()), (Some(4), Offset(2)));
+    moved.seek(Offset(3));
+    for mut cursor in [slow, moved, follower, late, unused] {
+        while !cursor.next_records(100).unwrap().is_empty() {}
+        assert_eq!(cursor.position(), Offset(6));
+    }
 }

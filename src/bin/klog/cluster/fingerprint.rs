@@ -61,7 +61,7 @@ fn hash<'a>(
 }
 
 pub(crate) fn committed_cursor(log: &Arc<Log>, from: Offset) -> Cursor {
-    log.cursor(
+    log.unwatched_cursor(
         from,
         CursorOptions {
             isolation: Isolation::TxnCommitted,

@@ -75,7 +75,7 @@ pub(crate) fn report_local_gap(log: &Arc<Log>, passed: Range<Offset>, misses: &M
         control_records: ControlRecords::Show,
         ..CursorOptions::stored()
     };
-    let (mut cursor, mut next) = (log.cursor(passed.start, options), passed.start);
+    let (mut cursor, mut next) = (log.unwatched_cursor(passed.start, options), passed.start);
     while next < passed.end {
         // The pusher's own cursor reports errors.
         let Ok(records) = cursor.next_records(1) else {

@@ -63,7 +63,7 @@ pub(crate) fn scan(
     window: std::ops::Range<Offset>,
     mut visit: impl FnMut(Seen<'_>) -> ControlFlow<()>,
 ) -> Result<()> {
-    let mut cursor = log.cursor(window.start, options);
+    let mut cursor = log.unwatched_cursor(window.start, options);
     while cursor.position() < window.end {
         let flow = match cursor.next_records(RECORDS_AT_ONCE) {
             Ok(records) if records.is_empty() => break,

@@ -131,7 +131,7 @@ fn read_keys(
 ) -> Result<Vec<Option<KeyHash>>> {
     let mut offsets = offsets.peekable();
     let mut keys = Vec::new();
-    let mut cursor = log.cursor(log.start_offset(), CursorOptions::stored());
+    let mut cursor = log.unwatched_cursor(log.start_offset(), CursorOptions::stored());
     while let Some(wanted) = offsets.peek().copied() {
         let from = wanted.max(log.start_offset());
         // A seek skips long runs of finished records, but would discard what the cursor has read already.

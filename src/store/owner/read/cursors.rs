@@ -201,7 +201,7 @@ impl Cursors {
             isolation: Isolation::TxnCommitted,
             ..CursorOptions::default()
         };
-        Box::new(log.cursor(offset, options))
+        Box::new(log.unwatched_cursor(offset, options))
     }
 
     fn put(&self, cursor: Box<Cursor>) {

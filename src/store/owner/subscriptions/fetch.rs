@@ -14,6 +14,7 @@
 use std::sync::Arc;
 
 use super::Subscriptions;
+use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::Log;
 use crate::manager::Manager;
@@ -27,7 +28,7 @@ use crate::store::owner::topics::Topic;
 use crate::store::owner::views;
 use crate::store::protocol::{Call, Place, Progress, Reader, Reply, View};
 use crate::store::{Delivery, Start, Token};
-use crate::types::Offset;
+use crate::types::{Offset, TimestampMs};
 
 /// A fetch ends with the partition that takes it beyond this size.
 const FETCH_BYTES: usize = 128 << 10;
@@ -63,6 +64,8 @@ impl Subscriptions {
         {
             return self.wait(&topic, session, version, None);
         }
+        let start_time =
+            keeps_start_time(&topic, reader).then_some(TimestampMs(progress.epoch.cast_signed()));
         let mut records = Vec::new();
         let mut bytes = 0;
         let mut visited = 0;
@@ -89,6 +92,15 @@ impl Subscriptions {
                 max_age: MaxAge::of(log),
             };
             failure = self.cursors.read(log, place, bounds, &mut records).err();
+            // A removed tombstone leaves a gap in the offsets.
+            let has_gap = place.offset - before.offset > (records.len() - count) as i64;
+            if let Some(since) = start_time.filter(|_| has_gap)
+                && let Err(error) = check_tombstones(log, since, before.offset)
+            {
+                records.truncate(count);
+                *place = before;
+                failure = Some(error);
+            }
             if reader.group.is_none()
                 && reader.options.start == Start::Earliest
                 && records.len() > count
@@ -123,11 +135,12 @@ impl Subscriptions {
         // The next fetch starts with the partitions that this one has not reached.
         progress.places.rotate_left(visited);
         let is_at_end = progress.places.iter().all(|at| at.offset >= at.end);
-        // Without a group, the epoch is the cursor over the dead jobs that were not moved yet, and 0 if there are none left.
+        // In a dead-letter queue, the epoch is the cursor over the dead jobs that were not moved yet, and 0 if there are none left.
         if is_at_end
             && !has_moved
             && failure.is_none()
             && reader.group.is_none()
+            && start_time.is_none()
             && progress.epoch != 0
         {
             records = self.list_unmoved(reader, &mut progress)?;
@@ -152,6 +165,25 @@ impl Subscriptions {
                 self.wait(&topic, session, version, None)
             }
         }
+    }
+}
+
+/// Whether the epoch in a subscription's progress is the time at which it began. A table's reader without a group needs that, to learn
+/// of removed tombstones.
+pub(super) fn keeps_start_time(topic: &Topic, reader: &Reader) -> bool {
+    reader.group.is_none() && topic.kind() == Some(TopicKind::Table)
+}
+
+/// Fails if a subscription that began at `since` has missed a tombstone at or after `position`. It keeps failing, because a reply can be
+/// lost. At offset 0 it has read no value yet.
+fn check_tombstones(log: &Log, since: TimestampMs, position: Offset) -> Result<()> {
+    if position == Offset::ZERO {
+        return Ok(());
+    }
+    let removed = log.removal_missed_since(since, position)?;
+    match removed.and_then(|removed| log.missed_tombstones(removed, position)) {
+        Some(error) => Err(error.context("the reader needs a new subscription")),
+        None => Ok(()),
     }
 }
 

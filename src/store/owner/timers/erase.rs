@@ -30,7 +30,7 @@ pub(crate) fn erase_timers(
     };
     // For each id that has had the key, whether its latest record is a send with another key.
     let mut is_reused = BTreeMap::new();
-    let mut cursor = log.cursor(log.start_offset(), CursorOptions::stored());
+    let mut cursor = log.unwatched_cursor(log.start_offset(), CursorOptions::stored());
     loop {
         let records = cursor.next_records(1024)?;
         if records.is_empty() {

@@ -77,7 +77,7 @@ impl Index {
             return Ok(true);
         }
         let start = self.position.max(log.start_offset());
-        let mut cursor = log.cursor(start, CursorOptions::stored());
+        let mut cursor = log.unwatched_cursor(start, CursorOptions::stored());
         let mut count = 0;
         while count < STEP_RECORDS && self.position < end {
             let records = match cursor.next_records(1024) {
@@ -174,7 +174,7 @@ impl<'b> TimerReader<'b> {
         let log = timer_log.topic.first_log();
         Self {
             timer_log,
-            cursor: log.cursor(log.start_offset(), CursorOptions::stored()),
+            cursor: log.unwatched_cursor(log.start_offset(), CursorOptions::stored()),
         }
     }
 

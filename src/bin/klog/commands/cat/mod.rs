@@ -404,7 +404,7 @@ impl<W: Write> Printer<W> {
         range: &Range,
         followed: &mut Followed<'_>,
     ) -> Result<()> {
-        let mut cursor = log.cursor(range.from, args.cursor_options());
+        let mut cursor = log.unwatched_cursor(range.from, args.cursor_options());
         let mut buffer = vec![0; RAW_BYTES];
         let mut next = range.from;
         let mut is_waiting = args.follow;

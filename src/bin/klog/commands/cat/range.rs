@@ -93,7 +93,7 @@ impl Range {
         wanted: impl Fn(&Record<'_>) -> bool,
     ) -> Result<()> {
         let readable = log.readable_end(options.isolation);
-        let mut cursor = log.cursor(self.from, options);
+        let mut cursor = log.unwatched_cursor(self.from, options);
         let offsets = self.from..self.upto.min(readable);
         let is_wanted = |record: &Record<'_>| self.has_time(record.timestamp) && wanted(record);
         self.from = start_of_tail(&mut cursor, offsets, count, &is_wanted)?;

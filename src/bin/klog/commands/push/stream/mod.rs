@@ -239,7 +239,7 @@ impl Stream {
         let (cause, remedy) = if next == self.log.high_watermark() {
             (
                 "the replica's high watermark",
-                "If it is no longer a replica, see `klog config --release-high-watermark`",
+                "If it is no longer a replica, or its cluster is lost, see `klog config --release-high-watermark`",
             )
         } else {
             (
@@ -264,7 +264,7 @@ impl Stream {
             return;
         };
         let age = || {
-            let mut cursor = self.log.cursor(from, CursorOptions::stored());
+            let mut cursor = self.log.unwatched_cursor(from, CursorOptions::stored());
             let began = cursor.next_records(1).ok()?.get(0)?.timestamp;
             u64::try_from(SystemClock.now().0.saturating_sub(began.0))
                 .ok()

@@ -391,7 +391,11 @@ impl Stream {
             control_records: ControlRecords::Show,
             ..CursorOptions::stored()
         };
-        let found = match self.log.cursor(sent.offset, options).next_records(1) {
+        let found = match self
+            .log
+            .unwatched_cursor(sent.offset, options)
+            .next_records(1)
+        {
             Err(e) if e.is_log_truncation() => return self.replaced(sent, epoch),
             Err(_) if sent.offset < self.log.start_offset() => None,
             records => identify(&records?, 0),
