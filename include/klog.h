@@ -979,6 +979,9 @@ typedef struct {
  * apply to every read: with a nonzero timeout_ms the cursor waits for new records. opts->cancel applies for as long as
  * the token is open. start_offset may also be a KLOG_OFFSET_ constant.
  *
+ * If the cursor lags so far that compaction removes a tombstone which it has yet to read, one read returns
+ * KLOG_ERR_OFFSET_OUT_OF_RANGE. The next read continues at the same position.
+ *
  * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O) or, with KLOG_OFFSET_LAST, C2 (page cache I/O).
  * opts and err are nullable; out is required, null on failure.
  */

@@ -1199,7 +1199,7 @@ klog_status klog_store_rename_group(klog_store store,
 
 /**
  * Deletes a group of a topic, so that a queue no longer keeps records for it. Its dead letters stay. Its subscriptions
- * fail with KLOG_ERR_CLOSED.
+ * fail with KLOG_ERR_CLOSED. Returns KLOG_ERR_LOG_FULL if a full store has no space for the letters of its dead jobs.
  *
  * Thread class T0 (thread-safe), cost class C4 (may wait). topic and group are required; call and err are nullable.
  */
