@@ -37,7 +37,7 @@ impl Needed {
     }
 
     /// Returns the range in which only some offsets are needed. No offset before it is needed, and all offsets after it are.
-    pub(crate) fn sparse(&self) -> Range<Offset> {
+    pub(crate) fn mixed_range(&self) -> Range<Offset> {
         self.offsets.first().copied().unwrap_or(self.from)..self.from
     }
 

@@ -60,7 +60,7 @@ impl Manifest {
     }
 
     /// If the list may lag, unlists the segments before `first`, the oldest one that exists.
-    pub(crate) fn catch_up(&mut self, first: Offset) {
+    pub(crate) fn unlist_deleted(&mut self, first: Offset) {
         if self.may_lag {
             self.segments = self.segments.split_off(&first);
         }
@@ -184,7 +184,7 @@ mod tests {
             let mut manifest = Manifest::parse(VERSION_2).unwrap();
             manifest.may_lag = may_lag;
             assert_eq!(Manifest::parse(&manifest.write()).as_ref(), Some(&manifest));
-            manifest.catch_up(Offset(30));
+            manifest.unlist_deleted(Offset(30));
             assert_eq!(manifest.segments.len(), if may_lag { 1 } else { 2 });
         }
     }

@@ -135,7 +135,7 @@ pub(super) fn reconciled(
         }
     }
     if let Some(&first) = present.first() {
-        manifest.catch_up(first);
+        manifest.unlist_deleted(first);
     }
     manifest.reconcile(&present, &shortened);
     Ok(manifest)

@@ -51,8 +51,8 @@ pub struct Verified {
     max_timestamp: MaxTimestamp,
     /// The position after the last valid batch.
     valid_bytes: u64,
-    /// Whether the scan needed no sync: the batches end exactly at the last synced offset, and at most zeros follow.
-    pub(crate) is_synced: bool,
+    /// Whether the scan has not synced the file, because the batches end exactly at the last synced offset, and at most zeros follow.
+    pub(crate) skipped_sync: bool,
     /// The corruption that ended the valid batches before the end of the file, if any.
     pub(crate) corruption: Option<Box<Corruption>>,
 }
@@ -187,7 +187,7 @@ impl Segment {
             indexes: Indexes::Growing(Box::new(prefix.indexes)),
             max_timestamp,
             valid_bytes,
-            is_synced: synced_below.is_some(),
+            skipped_sync: synced_below.is_some(),
             corruption,
         })
     }

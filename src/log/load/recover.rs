@@ -6,6 +6,8 @@
 //!
 //! *Helper threads* may scan later segments in advance (`ahead.rs`). The scan of the active segment may skip its *synced part*, which
 //! ends at a producer snapshot at or below the recovery point (`synced.rs`).
+//!
+//! A log's files are *inherited* if recovery finds all records durable, and so syncs nothing: the files stay as a killed owner left them.
 
 use std::sync::Arc;
 
@@ -140,9 +142,9 @@ impl Loader<'_> {
         let continues = truncation.is_none() && last_base > Some(base);
         // A flushed segment that is recovered only for its indexes is not in the list yet. If it is intact, the later snapshots stay valid.
         // They may be the only ones that know the producers of deleted segments.
-        let keeps_snapshots = truncation.is_none()
-            && last_base < Some(base)
-            && limit < Offset::MAX
+        let only_rebuilds_indexes = last_base < Some(base) && limit < Offset::MAX;
+        let keeps_snapshots = only_rebuilds_indexes
+            && truncation.is_none()
             && !self.options.config.rules.follows_kafka;
         let has_next_snapshot = keeps_snapshots && self.outdated_snapshots.contains(&limit);
         if keeps_snapshots {
@@ -162,7 +164,7 @@ impl Loader<'_> {
         let has_no_state = producers.producers().is_empty() && aborted.is_empty();
         let keeps_all_data = truncation.as_ref().is_none_or(|t| t.is_unused_space);
         let is_first_recovered = self.notes.segments_recovered == 0;
-        if verified.is_synced && has_no_state && keeps_all_data && is_first_recovered {
+        if verified.skipped_sync && has_no_state && keeps_all_data && is_first_recovered {
             debug_assert!(
                 limit == Offset::MAX,
                 "only the last segment is recovered without syncs"
@@ -173,12 +175,12 @@ impl Loader<'_> {
                 self.fs.sync_dir(self.dir)?;
             }
         }
-        // `is_synced` means that the scan has skipped its own sync of the file.
-        let needs_sync = verified.is_synced || !keeps_all_data;
+        let needs_sync = verified.skipped_sync || !keeps_all_data;
         let (writer, recovery) = segment.accept(verified, &aborted)?;
         if !has_next_snapshot {
             self.snapshot_recovered(&mut producers, limit)?;
         }
+        // This list lacks the snapshots that were set aside. If those stay, the next segment must list the directory again.
         self.snapshots = (!keeps_snapshots).then(|| producers.into_snapshots());
         if let Some(progress) = progress {
             progress.segment_done();

@@ -162,7 +162,7 @@ impl Listing {
         }
         let mut manifest = manifest_file::read(fs, dir)?;
         if let Some(&first) = now.logs.keys().next() {
-            manifest.catch_up(first);
+            manifest.unlist_deleted(first);
         }
         let is_known = |base: &Offset| {
             manifest.segments.contains_key(base)

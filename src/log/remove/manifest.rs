@@ -4,8 +4,8 @@
 //! So a segment is *unlisted* (removed from the list) durably before it is deleted, and is added only once it has a flushed record.
 //! Its size is added once it is closed and flushed, so it is also unlisted before it is truncated or replaced.
 //!
-//! A log that deletes a segment at every roll would pay two more syncs for each. So its manifest says once that it *may lag*, until the
-//! close. Its oldest listed segments may then be missing.
+//! A log that deletes a segment at every roll would pay two more syncs for each. So it sets `may_lag` in its manifest once, and then
+//! deletes its oldest segments without unlisting them. Their absence is then no loss. Closing the log clears the flag.
 //!
 //! Adding a segment late does little harm: if it is lost in the meantime, the loss merely goes unnoticed. So a background task adds
 //! segments, without a sync.
@@ -106,8 +106,8 @@ impl Remover {
         Ok(self.update_manifest(&change)?.0)
     }
 
-    /// As [`Self::unlist`], for the segments below `start`. With `stores_start`, the manifest also gets that log start offset. Returns
-    /// whether it has it now, which takes space and a log that maintains the file.
+    /// As [`Self::unlist`], for the segments below `start`. With `stores_start`, the manifest also gets that log start offset. Also
+    /// returns whether that offset was stored. It is not if the disk is full, or if the log keeps no manifest.
     pub(super) fn unlist_oldest(
         &self,
         start: Offset,
@@ -120,6 +120,7 @@ impl Remover {
             if stores_start {
                 manifest.log_start = manifest.log_start.max(start);
             }
+            // A lagging list is shortened only if the file is rewritten anyway.
             if stores_start || !may_lag {
                 manifest.segments = manifest.segments.split_off(&start);
             }
@@ -205,8 +206,8 @@ impl Remover {
         let stored = manifest_file::read(fs, &dir)?;
         let mut manifest = stored.clone();
         if let Some(&first) = current.segments.keys().next() {
-            manifest.catch_up(first);
-            // If another program has removed the oldest segment, the lag must not hide that from a backup.
+            manifest.unlist_deleted(first);
+            // If another program has removed the oldest segment, a backup must report that loss, which the flag would excuse.
             let oldest = path_of(&dir, first, SegmentFileKind::Log);
             manifest.may_lag = manifest.may_lag && !is_closing && exists(fs, &oldest)?;
         }

@@ -2,10 +2,10 @@
 //!
 //! The cleaner checkpoint of a queue is at or above the end of every segment that has lost records in this way.
 //!
-//! 1. The commits and notes of the queue's groups yield the *needed* offsets. A group whose notes are incomplete needs all records
-//!    from its commit on.
-//! 2. Each segment with finished records after a needed one, or in its batch, is measured. The planner or the retention task chooses
-//!    one.
+//! 1. A record is *needed* until every group has finished it. Each group stores a commit, and *notes* that list its unfinished jobs
+//!    beyond that. A group whose notes are incomplete needs all records from its commit on.
+//! 2. Each segment with finished records after a needed one, or in its batch, is measured. The retention task, or a write that lacks
+//!    space, chooses one.
 //! 3. The commits are synced, and `klog.journal.used` and the cleaner checkpoint are written. Both announce the gaps to readers and
 //!    backups.
 //! 4. The segment is copied without the other records, together with small segments before it. Its last batch stays, even if empty.
@@ -168,7 +168,7 @@ impl Queues {
         }
         let needed = needed::by_all(&self.groups, log)?;
         // No offset before this range is needed, and all after it are.
-        let mixed = needed.sparse();
+        let mixed = needed.mixed_range();
         let mut cleaner = QueueCleaner::new(log, &needed);
         let last_survey = self.with_memory(log, |memory| std::mem::take(&mut memory.measured));
         let mut known = Known::new();

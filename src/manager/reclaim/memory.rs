@@ -1,4 +1,6 @@
-//! What earlier plans have learned about each log, so that no step is repeated in vain.
+//! What earlier attempts to free space have learned about each log, so that no compaction or split is repeated in vain.
+//!
+//! The parent module defines surveys, plans and splits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -53,9 +55,10 @@ pub(super) struct LogMemory {
 /// What changes when the consumers of a queue finish a record.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Progress {
+    /// All groups have finished the records below this offset.
     pub(super) spent_below: Offset,
     /// The finished bytes in sparse segments. `None` while whole segments can be deleted, because it is not measured then.
-    pub(super) garbage_bytes: Option<u64>,
+    pub(super) finished_bytes: Option<u64>,
     /// The log end offset.
     pub(super) end: Offset,
 }
@@ -109,13 +112,13 @@ impl LogMemory {
     /// `u64::MAX` if that is unknown. `now` is monotonic.
     pub(super) fn note_progress(&mut self, progress: Progress, now: TimestampMs) -> u64 {
         if let Some(before) = self.progress.replace(progress) {
-            let has_more_garbage =
-                before.garbage_bytes.is_some() && progress.garbage_bytes > before.garbage_bytes;
+            let has_finished_more =
+                before.finished_bytes.is_some() && progress.finished_bytes > before.finished_bytes;
             if progress.spent_below >= before.end {
                 // The consumers have finished all records that existed at the last survey. That does not show whether they are working on
                 // the newer ones.
                 self.progressed_at = None;
-            } else if progress.spent_below > before.spent_below || has_more_garbage {
+            } else if progress.spent_below > before.spent_below || has_finished_more {
                 self.progressed_at = Some(now);
             }
         }

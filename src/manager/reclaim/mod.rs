@@ -317,12 +317,12 @@ impl Reclaim {
         }
         if log.config().rules.deletes_when_consumed {
             // This is a store's queue. Track whether its consumers make progress, because the planner avoids costly steps while they do.
-            let garbage = state.sparse.iter().map(|one| one.finished + one.spent);
+            let finished = state.sparse.iter().map(|one| one.finished + one.spent);
             // `inspect` measures the sparse segments only if no whole segment is spent.
             let is_measured = state.below(state.spent_below).is_empty();
             let progress = Progress {
                 spent_below: state.spent_below,
-                garbage_bytes: is_measured.then(|| garbage.sum()),
+                finished_bytes: is_measured.then(|| finished.sum()),
                 end: log.end_offset(),
             };
             let known = memory.of(log);
