@@ -46,26 +46,23 @@ pub(super) fn write(
     };
     let (plain, rest) = bytes.split_at(plain_len(bytes, also));
     out.write_all(plain)?;
-    if rest.is_empty() || is_printable_text(rest, also) {
-        return out.write_all(rest);
+    if rest.is_empty() {
+        return Ok(());
     }
-    for chunk in rest.utf8_chunks() {
-        if !chunk.valid().is_empty() {
-            write_text(out, chunk.valid(), also)?;
-        }
-        write_escapes(out, chunk.invalid())?;
+    match str::from_utf8(rest) {
+        Ok(_) if is_printable_text(rest, also) => out.write_all(rest),
+        Ok(text) => write_text(out, text, also),
+        Err(_) => write_binary(out, rest, also),
     }
-    Ok(())
 }
 
 /// The fast path for text that is not ASCII. The byte 0xc2 starts the C1 controls, and a few printable characters.
 fn is_printable_text(bytes: &[u8], also: &[u8]) -> bool {
     // Without an early exit, the compiler checks many bytes at once.
     let is_doubtful = |byte: u8| byte < b' ' || byte == b'\\' || byte == 0x7f || byte == 0xc2;
-    str::from_utf8(bytes).is_ok()
-        && !bytes
-            .iter()
-            .fold(false, |found, byte| found | is_doubtful(*byte))
+    !bytes
+        .iter()
+        .fold(false, |found, byte| found | is_doubtful(*byte))
         && !also.iter().any(|byte| bytes.contains(byte))
 }
 
@@ -77,7 +74,9 @@ fn write_text(out: &mut impl Write, mut text: &str, also: &[u8]) -> std::io::Res
             if at > 0 {
                 out.write_all(&text.as_bytes()[..at])?;
             }
-            write_escapes(out, encoded)?;
+            for byte in encoded {
+                write_escape(out, *byte)?;
+            }
             (text, at) = (&text[at + encoded.len()..], 0);
         } else {
             at += encoded.len();
@@ -89,21 +88,53 @@ fn write_text(out: &mut impl Write, mut text: &str, also: &[u8]) -> std::io::Res
     out.write_all(text.as_bytes())
 }
 
-fn write_escapes(out: &mut impl Write, bytes: &[u8]) -> std::io::Result<()> {
-    for byte in bytes {
-        match byte {
-            b'\t' => out.write_all(b"\\t")?,
-            b'\n' => out.write_all(b"\\n")?,
-            b'\r' => out.write_all(b"\\r")?,
-            b'\\' => out.write_all(b"\\\\")?,
-            _ => {
-                let mut escape = *br"\x00";
-                hex::encode_to_slice([*byte], &mut escape[2..]).map_err(std::io::Error::other)?;
-                out.write_all(&escape)?;
+/// As [`write_text`], for bytes that are not UTF-8. Splitting them with `utf8_chunks` would take a third longer.
+fn write_binary(out: &mut impl Write, mut rest: &[u8], also: &[u8]) -> std::io::Result<()> {
+    let mut at = plain_len(rest, also);
+    while let Some(&byte) = rest.get(at) {
+        if let Some(encoded) = leading_char(&rest[at..], also) {
+            at += encoded.len();
+        } else {
+            if at > 0 {
+                out.write_all(&rest[..at])?;
             }
+            write_escape(out, byte)?;
+            (rest, at) = (&rest[at + 1..], 0);
+        }
+        if rest.get(at).is_some_and(u8::is_ascii) {
+            at += plain_len(&rest[at..], also);
         }
     }
-    Ok(())
+    out.write_all(rest)
+}
+
+#[inline]
+fn write_escape(out: &mut impl Write, byte: u8) -> std::io::Result<()> {
+    match byte {
+        b'\t' => out.write_all(b"\\t"),
+        b'\n' => out.write_all(b"\\n"),
+        b'\r' => out.write_all(b"\\r"),
+        b'\\' => out.write_all(b"\\\\"),
+        _ => {
+            let mut escape = *br"\x00";
+            hex::encode_to_slice([byte], &mut escape[2..]).map_err(std::io::Error::other)?;
+            out.write_all(&escape)
+        }
+    }
+}
+
+/// The first character, if it has several bytes and needs no escape.
+#[inline]
+fn leading_char<'a>(bytes: &'a [u8], also: &[u8]) -> Option<&'a [u8]> {
+    let [first, second, ..] = *bytes else {
+        return None;
+    };
+    if u16::from_be_bytes([first, second]) & 0xc0c0 != 0xc080 {
+        return None;
+    }
+    let encoded = bytes.get(..first.leading_ones() as usize)?;
+    let is_printable = !str::from_utf8(encoded).ok()?.starts_with(char::is_control);
+    (is_printable && !also.iter().any(|byte| encoded.contains(byte))).then_some(encoded)
 }
 
 /// Reads what [`write`] wrote.
@@ -216,6 +247,26 @@ mod tests {
         write(&mut text, Some(bytes), b"").unwrap();
         let expected = "\u{e9}\\xc2\\x85\u{a0}\\x7f\\xed\\xa0\\x80a\\xc3";
         assert_eq!(text, expected.as_bytes());
+    }
+
+    #[test]
+    fn binary_is_written_like_its_valid_parts_with_the_other_bytes_escaped() {
+        let alphabet = b"a,\\\n\x7f\x80\x85\xa0\xbf\xc2\xc3\xe0\xe2\xed\xf0\xf4\xff";
+        let mut state = 1_usize;
+        for len in 0..3000 {
+            let mut bytes = Vec::new();
+            for _ in 0..len % 150 {
+                state = (state * 48_271) % 0x7fff_ffff;
+                bytes.push(alphabet[state % alphabet.len()]);
+            }
+            let (mut text, mut expected) = (Vec::new(), Vec::new());
+            write_binary(&mut text, &bytes, b",\xbf").unwrap();
+            for chunk in bytes.utf8_chunks() {
+                write_text(&mut expected, chunk.valid(), b",\xbf").unwrap();
+                write!(expected, "{}", chunk.invalid().escape_ascii()).unwrap();
+            }
+            assert_eq!(text, expected, "{bytes:x?}");
+        }
     }
 
     #[test]
