@@ -458,18 +458,26 @@ fn a_value_that_is_displaced_during_a_restore_is_replaced_by_the_later_one() {
     let store = open(&site, "d");
     // This table is copied first, and gives the test time to stop the restore.
     let large = store.topic("race-large", Table).unwrap();
-    let row = |number: u64| Message::new(number.to_string(), noise(number, 10_000));
-    large.send_all((0..2000).map(row).collect(), WAIT).unwrap();
     let small = store.topic("race-small", Table).unwrap();
-    small.send("k", "first").unwrap();
     let queue = store.topic("race-jobs", Queue).unwrap();
     queue.send("k", "1").unwrap();
     let dropped = store.topic("race-dropped", History).unwrap();
     dropped.send("k", "1").unwrap();
     site.run(&push);
+    site.run(&format!("pull e {cluster} --groups"));
+    let row = |number: u64| Message::new(number.to_string(), noise(number, 10_000));
+    large.send_all((0..2000).map(row).collect(), WAIT).unwrap();
+    small.send("k", "first").unwrap();
+    site.run(&push);
 
     let mut pull = site.spawn(&format!("pull e {cluster} --groups"));
-    while !site.path("e/race-small-0").exists() {
+    let waiting = std::time::Instant::now();
+    while !Restore::is_unfinished(&RealFs, &site.path("e")).unwrap() {
+        assert!(
+            waiting.elapsed() < Duration::from_mins(2),
+            "{}",
+            site.errors()
+        );
         std::thread::sleep(Duration::from_millis(1));
     }
     pull.signal("STOP");

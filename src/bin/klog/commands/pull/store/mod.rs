@@ -213,7 +213,8 @@ impl Puller<'_> {
         let other = destination
             .logs
             .iter()
-            .find(|log| !state.logs.contains_key(log));
+            .find(|log| !state.logs.contains_key(log))
+            .filter(|_| self.rounds.is_first());
         let (Some(dir), None) = (&destination.dir, other) else {
             return Ok(Err(format!(
                 "{} has other logs; a store needs a new directory",
@@ -278,7 +279,7 @@ impl Puller<'_> {
         if let Some(plan) = plans
             .iter()
             .find(is_outdated)
-            .filter(|_| !self.args.demands_store())
+            .filter(|_| !self.args.demands_store() && self.rounds.is_first())
         {
             return Ok(Err(format!(
                 "{} has changed since the store's latest state, or has other sources; without topic names, pull restores the store all the same",
@@ -337,6 +338,18 @@ impl Puller<'_> {
         Ok(())
     }
 
+    /// Deletes the logs that the store has deleted since the state of the first round. A backup of named topics keeps those that it had.
+    fn delete_other_logs(&self, state: &State, destination: &Destination) -> Result<()> {
+        for log in self.manager.logs() {
+            let name = log.partition();
+            let is_kept = !self.args.demands_store() && destination.logs.contains(name);
+            if !is_kept && !state.logs.contains_key(name) && &*name.topic != OFFSETS_TOPIC {
+                self.manager.delete_log(name)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Must follow the copy of a table. Asks for another round if records that were pushed meanwhile may have displaced some of it.
     fn check_growth(
         &mut self,
@@ -386,6 +399,7 @@ impl Puller<'_> {
         } = self.rounds.beginning(&self.manager, dir, destination)?;
         self.check_cluster(client, &state, &plans, is_resumed, activity)?;
         Restore::begin(&RealFs, dir)?;
+        self.delete_other_logs(&state, destination)?;
         let layouts = prepare_topics(&self.manager, &state)?;
         let mut copies = Vec::new();
         for plan in plans {
@@ -451,13 +465,6 @@ impl Puller<'_> {
 
 /// Declares the topics before their records are copied, so that these are stored as the store would store them.
 fn prepare_topics<'s>(manager: &Manager, state: &'s State) -> Result<BTreeMap<&'s str, Layout>> {
-    // An earlier round has created these, and the store has deleted them since. `check_state` refuses any that were there before.
-    for log in manager.logs() {
-        let name = log.partition();
-        if &*name.topic != OFFSETS_TOPIC && !state.logs.contains_key(name) {
-            manager.delete_log(name)?;
-        }
-    }
     let (mut layouts, logs) = (BTreeMap::new(), Vec::from_iter(&state.logs));
     for topic in logs.chunk_by(|a, b| a.0.topic == b.0.topic) {
         let partitions: Vec<_> = topic.iter().map(|(name, _)| (*name).clone()).collect();

@@ -108,6 +108,11 @@ impl Rounds {
         Err(Error::new(ErrorKind::Busy, text))
     }
 
+    /// A later round must not decline for what has changed since the first, because that has left the directory unfinished.
+    pub(super) fn is_first(&self) -> bool {
+        self.finished == 0
+    }
+
     pub(super) fn needs_another(&self) -> bool {
         self.has_doubt
     }
