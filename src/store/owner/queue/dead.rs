@@ -485,8 +485,8 @@ impl DeadJobsMut<'_> {
         }
         let (topic, group) = (self.group.topic().name(), self.group.name());
         let text = format!(
-            "cannot delete group {group} of {topic}: the store has no space for the letters of {left} dead jobs; free some space, or \
-             discard the group's dead jobs, which needs none, and delete it again"
+            "cannot delete group {group} of {topic}: the store has no space for the letters of {left} dead jobs. Its other jobs \
+             may be discarded already; free some space, or discard the dead jobs too, which needs none, and delete the group again"
         );
         Err(Error::new(ErrorKind::LogFull, text))
     }
