@@ -48,6 +48,8 @@ pub(crate) struct RemovedTombstones {
     pub(crate) last_offset: Offset,
     /// Commits up to this time preceded the removal. It rises with each removal, whatever the clock does.
     pub(crate) time: TimestampMs,
+    /// The values that the tombstones had deleted were gone by this time, so only a reader that began earlier can have one.
+    pub(crate) values_gone_at: TimestampMs,
 }
 
 impl RemovedTombstones {
@@ -57,10 +59,12 @@ impl RemovedTombstones {
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let (last_offset, time) = text.split_once('@')?;
+        let (last_offset, times) = text.split_once('@')?;
+        let (time, values_gone_at) = times.split_once(',')?;
         Some(Self {
             last_offset: Offset(last_offset.parse().ok()?),
             time: TimestampMs(time.parse().ok()?),
+            values_gone_at: TimestampMs(values_gone_at.parse().ok()?),
         })
     }
 }
@@ -75,8 +79,11 @@ pub(crate) fn write(properties: &LogProperties) -> Vec<u8> {
     if properties.is_replica {
         lines.push("high.watermark=manual".to_owned());
     }
-    if let Some(RemovedTombstones { last_offset, time }) = properties.removed_tombstones {
-        lines.push(format!("tombstones.removed={last_offset}@{}", time.0));
+    if let Some(removed) = properties.removed_tombstones {
+        lines.push(format!(
+            "tombstones.removed={}@{},{}",
+            removed.last_offset, removed.time.0, removed.values_gone_at.0
+        ));
     }
     if let Some(StoredTopic {
         id,

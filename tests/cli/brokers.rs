@@ -235,6 +235,16 @@ fn a_replicated_partition_keeps_the_brokers_high_watermark() {
     manager.close().unwrap();
     assert_eq!(shell.run(committed).trim(), "60");
 
+    shell.run("klog copy data copy plain; klog backup data -o p.tar; klog restore p.tar restored");
+    for dir in ["copy", "restored"] {
+        assert_eq!(shell.run(&committed.replace("data", dir)).trim(), "60");
+    }
+    let crashed = on_broker(THREE_REPLICAS);
+    crashed.run(
+        "f=$(ls data/__cluster_metadata-0/*.log | tail -1); head -c 40 $f > torn; cat torn >> $f",
+    );
+    assert_eq!(crashed.run(committed).trim(), "60");
+
     let store = klog::Store::open(shell.path().join("data")).unwrap();
     let mut options = klog::store::SubscribeOptions::default();
     options.stop_at_end = true;

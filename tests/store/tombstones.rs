@@ -223,7 +223,7 @@ fn a_subscription_without_a_group_fails_only_if_it_lags() {
         let client = start(&sim);
         let topic = client.store().topic("t", Table).unwrap();
         put(&topic, b'a', Some("1"));
-        let slow = reader(&topic, |_| ());
+        let (slow, late) = (reader(&topic, |_| ()), reader(&topic, |_| ()));
         assert_eq!(drain(&slow).len(), 1);
         put(&topic, b'a', None);
         expire_tombstones(&sim, &owner);
@@ -233,14 +233,13 @@ fn a_subscription_without_a_group_fails_only_if_it_lags() {
         }
         assert_told(&slow);
 
-        // The gaps that compaction has left fail neither a new reader, nor one that keeps up.
-        let new = reader(&topic, |_| ());
-        assert!(drain(&new).iter().all(|record| record.value.is_some()));
+        // The gaps that compaction has left fail neither a reader that begins now, nor one that keeps up.
+        assert!(drain(&late).iter().all(|record| record.value.is_some()));
         put(&topic, b'u', None);
-        assert_eq!(drain(&new).len(), 1);
+        assert_eq!(drain(&late).len(), 1);
         sim.clock.advance(2 * DAY_MS);
         owner.tick();
         put(&topic, b'a', Some("2"));
-        assert_eq!(drain(&new).len(), 1);
+        assert_eq!(drain(&late).len(), 1);
     }
 }

@@ -109,21 +109,16 @@ impl Log {
 
     /// Returns the latest removal, if a reader that began at `since` and is now at `position` may have read a value that one of its
     /// tombstones had deleted.
-    ///
-    /// Compaction removes the value `delete.retention.ms` before its tombstone, so a shorter read misses nothing. That period starts with
-    /// the pass that removes the value, which takes some time itself. So only half of it counts as safe.
     pub(crate) fn removal_missed_since(
         &self,
         since: TimestampMs,
         position: Offset,
     ) -> Result<Option<RemovedTombstones>> {
-        let safe_ms = self.config().delete_retention_ms / 2;
-        let safe_until = TimestampMs(since.0.saturating_add(safe_ms));
-        if self.now() <= safe_until || !self.reports_removed_tombstones() {
+        if !self.reports_removed_tombstones() {
             return Ok(None);
         }
-        let removed = self.read_removed_tombstones()?;
-        Ok(removed.filter(|removed| removed.time > safe_until && position <= removed.last_offset))
+        let latest = self.read_removed_tombstones()?;
+        Ok(latest.filter(|latest| since < latest.values_gone_at && position <= latest.last_offset))
     }
 
     /// The error for a reader at `position`, if it may have missed one of the `removed` tombstones.

@@ -25,6 +25,7 @@ impl Cursor {
     /// As [`Self::seek`], but without another read if the cursor holds the batch of `offset`. The caller reads at once, because the
     /// offset is checked now.
     pub(crate) fn seek_for_get(&mut self, offset: Offset) {
+        self.note_jump();
         let is_there = if self.continues_at(offset) {
             self.is_batch_current(offset)
         } else {

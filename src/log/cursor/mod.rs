@@ -157,7 +157,7 @@ impl Log {
     #[must_use]
     pub fn cursor(self: &Arc<Self>, start: Offset, options: CursorOptions) -> Cursor {
         let mut cursor = self.unwatched_cursor(start, options);
-        cursor.tombstones = Some(TombstoneWatch::without_group());
+        cursor.tombstones = Some(Box::new(TombstoneWatch::without_group()));
         cursor
     }
 
@@ -283,10 +283,8 @@ impl Cursor {
 
     /// Moves to `offset`, which the next call checks. Earlier truncations are no longer reported.
     pub fn seek(&mut self, offset: Offset) {
-        if offset != self.position()
-            && let Some(watch) = &mut self.tombstones
-        {
-            watch.note_jump();
+        if offset != self.position() {
+            self.note_jump();
         }
         self.set_truncations(self.log.published.truncations());
         self.skip_below = offset;

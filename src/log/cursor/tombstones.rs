@@ -25,23 +25,22 @@ enum Reader {
     },
     /// A reader without a group, which is checked only for the values that this cursor has read.
     Plain {
-        /// The time of the first read since the cursor was opened, was moved or has reported a removal.
+        /// The time of the first read since the cursor was opened or moved.
         reads_since: Option<TimestampMs>,
+        /// The removal that it has reported last.
+        reported: Option<RemovedTombstones>,
     },
 }
 
 impl TombstoneWatch {
-    pub(super) fn without_group() -> Box<Self> {
-        Box::new(Self {
-            reader: Reader::Plain { reads_since: None },
+    pub(super) fn without_group() -> Self {
+        let reader = Reader::Plain {
+            reads_since: None,
+            reported: None,
+        };
+        Self {
+            reader,
             counters: (0, 0),
-        })
-    }
-
-    /// Must follow a seek to another position. A caller that jumps keeps no state of the records in their order.
-    pub(super) fn note_jump(&mut self) {
-        if let Reader::Plain { reads_since } = &mut self.reader {
-            *reads_since = None;
         }
     }
 }
@@ -62,6 +61,15 @@ impl Cursor {
         };
         self.tombstones = Some(Box::new(TombstoneWatch { reader, counters }));
         Ok(known)
+    }
+
+    /// Must follow a seek to another position, and precede a get. A caller that jumps keeps no state of the records in their order.
+    pub(super) fn note_jump(&mut self) {
+        if let Some(watch) = &mut self.tombstones
+            && let Reader::Plain { reads_since, .. } = &mut watch.reader
+        {
+            *reads_since = None;
+        }
     }
 
     /// Makes the next call for records return `error`.
@@ -85,7 +93,7 @@ impl Cursor {
         };
         let is_settled = match watch.reader {
             Reader::Group { unchecked, .. } => unchecked.is_none(),
-            Reader::Plain { reads_since } => reads_since.is_some(),
+            Reader::Plain { reads_since, .. } => reads_since.is_some(),
         };
         if is_settled && watch.counters == self.counters() {
             return Ok(());
@@ -130,17 +138,17 @@ impl Cursor {
                 }
                 removed
             }
-            Reader::Plain { reads_since } => {
+            Reader::Plain {
+                reads_since,
+                reported,
+            } => {
                 let Some(since) = *reads_since else {
                     *reads_since = Some(log.now());
                     watch.counters = counters;
                     return Ok(None);
                 };
                 let removed = log.removal_missed_since(since, position)?;
-                if removed.is_some() {
-                    *reads_since = None;
-                }
-                removed
+                removed.filter(|removed| reported.replace(*removed) != Some(*removed))
             }
         };
         watch.counters = counters;

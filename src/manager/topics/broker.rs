@@ -1,7 +1,7 @@
 //! Finds out whether the log directories belong to a Kafka broker, and reads the configuration of its topics from its KRaft metadata log.
 
 use std::cell::OnceCell;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 use super::metadata_log;
@@ -62,6 +62,9 @@ impl BrokerTopic {
 #[derive(Debug)]
 pub(crate) struct BrokerView {
     metadata: Metadata,
+    /// The partitions of this broker that have a replica on another one too. A crash can leave a defect at the end of the metadata log,
+    /// so this uses what precedes one.
+    replicated: HashSet<TopicPartition>,
     /// The directory of the metadata log, if one was found.
     metadata_dir: Option<PathBuf>,
     /// Whether a log directory holds `remote-log-index-cache`, which is a sign of tiered storage.
@@ -84,8 +87,6 @@ enum Metadata {
         /// The topic defaults that were set for the cluster or for this broker at run time.
         defaults: DynamicDefaults,
         partition_counts: HashMap<Uuid, i32>,
-        /// The partitions of this broker that have a replica on another one too, by topic id and number.
-        replicated: HashSet<(Uuid, i32)>,
         is_shared: bool,
     },
 }
@@ -116,17 +117,28 @@ impl BrokerView {
         let found = candidates
             .map(|dir| dir.join(format!("{CLUSTER_METADATA_TOPIC}-0")))
             .find(is_there);
+        let mut replicated = HashSet::new();
         let metadata = match &found {
-            Some(path) => read_for_node(fs, dirs, path)
-                // One retry, because a live broker may have been appending, or deleting a snapshot.
-                .or_else(|_| read_for_node(fs, dirs, path))
-                .and_then(|metadata| parse(&metadata))
-                .unwrap_or_else(|e| Metadata::Unusable(e.context(path.display()))),
+            Some(path) => {
+                let (mut cluster, mut outcome) = read_for_node(fs, dirs, path);
+                if outcome.is_err() {
+                    // One retry, because a live broker may have been appending, or deleting a snapshot.
+                    (cluster, outcome) = read_for_node(fs, dirs, path);
+                }
+                for (partition, replicas) in hosted(&cluster) {
+                    if replicas > 1 {
+                        replicated.insert(partition);
+                    }
+                }
+                let parsed = outcome.and_then(|()| parse(&cluster));
+                parsed.unwrap_or_else(|e| Metadata::Unusable(e.context(path.display())))
+            }
             None if is_formatted => Metadata::Absent,
             None => Metadata::NoBroker,
         };
         Self {
             metadata,
+            replicated,
             metadata_dir: found,
             has_remote_cache: any_holds(REMOTE_INDEX_CACHE),
             failure: failure.into_inner(),
@@ -143,22 +155,14 @@ impl BrokerView {
         let own = node_id(fs, dirs)?;
         let mut metadata = ClusterMetadata::default();
         metadata.watched = Some(partition.clone());
-        let replicas = metadata_log::read(fs, self.metadata_dir.as_ref()?, metadata)
-            .ok()?
-            .replicas;
+        metadata_log::read(fs, self.metadata_dir.as_ref()?, &mut metadata).ok()?;
+        let replicas = metadata.replicas;
         (!replicas.is_empty()).then(|| replicas.into_iter().filter(|node| *node != own).collect())
     }
 
     /// Whether the metadata shows that another broker has a replica of the partition.
     pub(super) fn is_replicated(&self, partition: &TopicPartition) -> bool {
-        let Metadata::Intact {
-            topics, replicated, ..
-        } = &self.metadata
-        else {
-            return false;
-        };
-        let topic = topics.get(&*partition.topic);
-        topic.is_some_and(|(id, _)| replicated.contains(&(*id, partition.partition)))
+        self.replicated.contains(partition)
     }
 
     /// The partitions that the metadata log in `dir` assigns to the broker whose log directories are `dirs`. Empty if it cannot be read.
@@ -167,14 +171,10 @@ impl BrokerView {
         dirs: &[PathBuf],
         dir: &Path,
     ) -> Vec<TopicPartition> {
-        let metadata = read_for_node(fs, dirs, dir).unwrap_or_default();
-        let mut found = Vec::new();
-        for (id, topic) in &metadata.topics {
-            let hosted = metadata.hosted.get(id).into_iter().flatten();
-            found.extend(hosted.map(|(index, _)| TopicPartition::new(topic.as_str(), *index)));
+        match read_for_node(fs, dirs, dir) {
+            (metadata, Ok(())) => hosted(&metadata).into_keys().collect(),
+            (_, Err(_)) => Vec::new(),
         }
-        found.sort();
-        found
     }
 
     /// Whether the log in `partition_dir` is tiered: its topic's configuration says so or, where that is unknown, a log
@@ -295,14 +295,30 @@ fn node_id(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Option<i32> {
     })
 }
 
-/// Reads the metadata log in `dir`, with the partitions of the broker whose log directories are `dirs`.
-fn read_for_node(fs: &dyn FileSystem, dirs: &[PathBuf], dir: &Path) -> Result<ClusterMetadata> {
+/// Reads the metadata log in `dir` up to any defect, with the partitions of the broker whose log directories are `dirs`.
+fn read_for_node(
+    fs: &dyn FileSystem,
+    dirs: &[PathBuf],
+    dir: &Path,
+) -> (ClusterMetadata, Result<()>) {
     let mut metadata = ClusterMetadata::default();
     metadata.node = node_id(fs, dirs);
-    metadata_log::read(fs, dir, metadata)
+    let outcome = metadata_log::read(fs, dir, &mut metadata);
+    (metadata, outcome)
 }
 
-/// Extracts the topics' overrides, and the dynamic defaults and the replicas of the broker for which `metadata` was read.
+/// The partitions of the broker for which `metadata` was read, each with the number of its replicas.
+fn hosted(metadata: &ClusterMetadata) -> BTreeMap<TopicPartition, usize> {
+    let mut found = BTreeMap::new();
+    for (id, topic) in &metadata.topics {
+        for (index, replicas) in metadata.hosted.get(id).into_iter().flatten() {
+            found.insert(TopicPartition::new(topic.as_str(), *index), *replicas);
+        }
+    }
+    found
+}
+
+/// Extracts the topics' overrides, and the dynamic defaults of the broker for which `metadata` was read.
 fn parse(metadata: &ClusterMetadata) -> Result<Metadata> {
     let (brokers, node_id) = (&metadata.broker_configs, metadata.node);
     if node_id.is_none() && brokers.keys().any(|name| !name.is_empty()) {
@@ -330,16 +346,7 @@ fn parse(metadata: &ClusterMetadata) -> Result<Metadata> {
         .iter()
         .map(|(id, name)| (name.clone(), (*id, overrides(name))));
     let counts = metadata.partition_counts.iter();
-    let mut replicated = HashSet::new();
-    for (id, hosted) in &metadata.hosted {
-        for (index, replicas) in hosted {
-            if *replicas > 1 {
-                replicated.insert((*id, *index));
-            }
-        }
-    }
     Ok(Metadata::Intact {
-        replicated,
         partition_counts: counts.map(|(id, count)| (*id, *count)).collect(),
         is_shared: metadata.brokers.len() > 1,
         topics: topics.collect(),

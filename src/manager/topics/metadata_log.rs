@@ -20,16 +20,12 @@ const BATCH_BYTES_MAX: usize = 8 << 20;
 const SNAPSHOT_FOOTER: i16 = 4;
 
 /// Reads the metadata in the partition directory `dir` into `metadata`. The caller passes that empty, except for the fields that select a
-/// partition or a node to track.
-pub(super) fn read(
-    fs: &dyn FileSystem,
-    dir: &Path,
-    metadata: ClusterMetadata,
-) -> Result<ClusterMetadata> {
+/// partition or a node to track. After a failure it has what precedes the defect.
+pub(super) fn read(fs: &dyn FileSystem, dir: &Path, metadata: &mut ClusterMetadata) -> Result<()> {
     let names: Vec<_> = fs.list(dir)?.into_iter().map(|entry| entry.name).collect();
     let mut replay = Replay {
         metadata,
-        ..Replay::default()
+        decoder: RecordDecoder::default(),
     };
     replay.decoder.bound_memory(BATCH_BYTES_MAX);
     let snapshots = names
@@ -80,7 +76,7 @@ pub(super) fn read(
             "the log ends at offset {end}, before {}",
             file.name()
         ))),
-        None => Ok(replay.metadata),
+        None => Ok(()),
     }
 }
 
@@ -95,13 +91,12 @@ fn incomplete(what: impl Into<String>) -> Error {
 }
 
 /// The metadata that the records so far have built up.
-#[derive(Default)]
-struct Replay {
-    metadata: ClusterMetadata,
+struct Replay<'a> {
+    metadata: &'a mut ClusterMetadata,
     decoder: RecordDecoder,
 }
 
-impl Replay {
+impl Replay<'_> {
     /// Applies a snapshot file. Fails unless it ends with its footer.
     fn snapshot(&mut self, fs: &dyn FileSystem, path: &Path) -> Result<()> {
         let mut last_control = None;

@@ -30,6 +30,7 @@ use super::report::{Report, log_in};
 use super::{Access, LowerParts, ManagerOptions};
 use crate::config::{LogConfig, Provenance, Purpose, Resolved, TopicOverrides, TopicSettings};
 use crate::error::Result;
+use crate::format::log_properties::RemovedTombstones;
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::io::sync::Mutex;
@@ -184,8 +185,16 @@ impl Topics {
         last_offset: Offset,
         time: TimestampMs,
     ) -> Result<()> {
+        // A tombstone stays for `delete.retention.ms` from the start of the pass that removes its value. That pass takes some time itself,
+        // so only half of the period is certain.
+        let certain_ms = log.config().delete_retention_ms / 2;
+        let removed = RemovedTombstones {
+            last_offset,
+            time,
+            values_gone_at: TimestampMs(log.now().0.saturating_sub(certain_ms)),
+        };
         let mut topics = self.stored.lock();
-        let removed = topics.note_removed_tombstones(log.partition(), last_offset, time);
+        let removed = topics.note_removed_tombstones(log.partition(), removed);
         log.remember_removed_tombstones(removed);
         self.store_settings(&mut topics, log)
     }

@@ -20,7 +20,7 @@ use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::io::FileSystem;
 use crate::log::PropertiesFile;
-use crate::types::{Offset, TimestampMs, TopicPartition};
+use crate::types::TopicPartition;
 
 /// The random id of the log in `partition_dir`, or `None` if klog did not create the log.
 pub fn stored_log_id(fs: &dyn FileSystem, partition_dir: &Path) -> Result<Option<Uuid>> {
@@ -191,9 +191,8 @@ impl StoredTopics {
     }
 
     /// Whether the partition is a broker's, and another broker has a replica of it.
-    pub(super) fn is_replicated_by_broker(&self, partition: &TopicPartition) -> bool {
-        self.broker.is_replicated(partition)
-            && matches!(self.facts(partition).provenance, Provenance::Broker(..))
+    pub(crate) fn is_replicated_by_broker(&self, partition: &TopicPartition) -> bool {
+        self.broker.is_replicated(partition) && self.facts(partition).provenance.is_brokers()
     }
 
     pub(super) fn broker_topic(&self, topic: &str) -> BrokerTopic {
@@ -348,23 +347,19 @@ impl StoredTopics {
         }
     }
 
-    /// Records that compaction is about to remove tombstones up to `last_offset`. Returns what the log's file must say from now on.
+    /// Records that compaction is about to remove tombstones. Returns what the log's file must say from now on.
     pub(super) fn note_removed_tombstones(
         &mut self,
         partition: &TopicPartition,
-        last_offset: Offset,
-        now: TimestampMs,
+        mut removed: RemovedTombstones,
     ) -> Option<RemovedTombstones> {
         let topic = self.get_mut(&partition.topic)?;
         let member = topic.members.get_mut(&partition.partition)?;
-        let mut removed = RemovedTombstones {
-            last_offset,
-            time: now,
-        };
-        // Neither value may move backwards, and the time must be later than that of the earlier removal.
+        // No value may move backwards, and the time must be later than that of the earlier removal.
         if let Some(earlier) = member.removed_tombstones {
-            removed.last_offset = last_offset.max(earlier.last_offset);
-            removed.time = now.max(earlier.first_later_time());
+            removed.last_offset = removed.last_offset.max(earlier.last_offset);
+            removed.time = removed.time.max(earlier.first_later_time());
+            removed.values_gone_at = removed.values_gone_at.max(earlier.values_gone_at);
         }
         member.removed_tombstones = Some(removed);
         if matches!(member.file, FileState::Holds(_)) {

@@ -1,7 +1,8 @@
 //! If a tombstone is gone after a crash, a group that has not read it fails once. So does an open cursor without a group.
 
 use klog::{
-    CleanOptions, CursorOptions, ErrorKind, Manager, Offset, OffsetReset, Roll, WriteDurability,
+    CleanOptions, ConfigSet, CursorOptions, ErrorKind, Manager, Offset, OffsetReset, Roll,
+    WriteDurability,
 };
 
 use super::{Machine, below, for_seeds, log, offsets, put};
@@ -141,7 +142,11 @@ fn a_cursor_without_a_group_fails_once_only_if_it_may_keep_a_deleted_key() {
             assert_eq!(late.next_records(1).unwrap().len(), 1);
         }
     });
-    // A seek to the same position changes nothing.
+    // Neither a longer retention nor a seek to the same position undoes the miss.
+    let mut longer = ConfigSet::topic();
+    longer.set("delete.retention.ms", "86400000").unwrap();
+    let longer = longer.topic_overrides().unwrap();
+    manager.alter_topic_config("t", &longer, &[]).unwrap();
     slow.seek(Offset(2));
     let error = slow.next_records(100).map(drop).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::OffsetOutOfRange, "{error}");

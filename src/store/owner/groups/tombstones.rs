@@ -4,7 +4,6 @@
 //! The subscription keeps failing until it is closed, because one reply can be lost. The next one continues.
 
 use super::Mode;
-use crate::config::TopicKind;
 use crate::error::{Error, Result};
 use crate::format::group_notes::{HEAD, MemberId};
 use crate::manager::Manager;
@@ -24,7 +23,7 @@ impl TombstoneCheck {
         group: StoredGroup<'_>,
         member: MemberId,
     ) -> Result<()> {
-        if group.topic().kind() != Some(TopicKind::Table) {
+        if !group.topic().first_log().config().cleanup_policy.compact {
             return Ok(());
         }
         // One error covers all partitions.

@@ -13,8 +13,7 @@
 
 use std::sync::Arc;
 
-use super::Subscriptions;
-use crate::config::TopicKind;
+use super::{Subscriptions, tombstones};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::Log;
 use crate::manager::Manager;
@@ -28,7 +27,7 @@ use crate::store::owner::topics::Topic;
 use crate::store::owner::views;
 use crate::store::protocol::{Call, Place, Progress, Reader, Reply, View};
 use crate::store::{Delivery, Start, Token};
-use crate::types::{Offset, TimestampMs};
+use crate::types::Offset;
 
 /// A fetch ends with the partition that takes it beyond this size.
 const FETCH_BYTES: usize = 128 << 10;
@@ -64,8 +63,7 @@ impl Subscriptions {
         {
             return self.wait(&topic, session, version, None);
         }
-        let start_time =
-            keeps_start_time(&topic, reader).then_some(TimestampMs(progress.epoch.cast_signed()));
+        let start_time = tombstones::start_time(&topic, reader, &mut progress);
         let mut records = Vec::new();
         let mut bytes = 0;
         let mut visited = 0;
@@ -92,10 +90,9 @@ impl Subscriptions {
                 max_age: MaxAge::of(log),
             };
             failure = self.cursors.read(log, place, bounds, &mut records).err();
-            // A removed tombstone leaves a gap in the offsets.
-            let has_gap = place.offset - before.offset > (records.len() - count) as i64;
-            if let Some(since) = start_time.filter(|_| has_gap)
-                && let Err(error) = check_tombstones(log, since, before.offset)
+            let (offsets, found) = (before.offset..place.offset, records.len() - count);
+            if let Some(since) = start_time
+                && let Err(error) = tombstones::check(log, since, offsets, found)
             {
                 records.truncate(count);
                 *place = before;
@@ -110,16 +107,12 @@ impl Subscriptions {
                 let requeued = Requeued::of(self.context.manager(), log)?;
                 records.retain(|record| !requeued.is_amid_dead(record.offset));
             }
-            for record in &mut records[count..] {
-                bytes += record.bytes();
-                if reader.group.is_some() {
-                    record.token = Token {
-                        member: reader.id,
-                        log_index: place.log_index,
-                        offset: record.offset.0,
-                        serial: progress.epoch,
-                    };
-                }
+            bytes += records[count..]
+                .iter()
+                .map(|one| one.bytes())
+                .sum::<usize>();
+            if reader.group.is_some() {
+                add_tokens(&mut records[count..], reader, place, progress.epoch);
             }
             has_moved |= *place != before;
             visited += usize::from(failure.is_none());
@@ -136,13 +129,8 @@ impl Subscriptions {
         progress.places.rotate_left(visited);
         let is_at_end = progress.places.iter().all(|at| at.offset >= at.end);
         // In a dead-letter queue, the epoch is the cursor over the dead jobs that were not moved yet, and 0 if there are none left.
-        if is_at_end
-            && !has_moved
-            && failure.is_none()
-            && reader.group.is_none()
-            && start_time.is_none()
-            && progress.epoch != 0
-        {
+        let lists_unmoved = reader.group.is_none() && start_time.is_none() && progress.epoch != 0;
+        if is_at_end && !has_moved && failure.is_none() && lists_unmoved {
             records = self.list_unmoved(reader, &mut progress)?;
             has_moved = true;
         }
@@ -168,22 +156,15 @@ impl Subscriptions {
     }
 }
 
-/// Whether the epoch in a subscription's progress is the time at which it began. A table's reader without a group needs that, to learn
-/// of removed tombstones.
-pub(super) fn keeps_start_time(topic: &Topic, reader: &Reader) -> bool {
-    reader.group.is_none() && topic.kind() == Some(TopicKind::Table)
-}
-
-/// Fails if a subscription that began at `since` has missed a tombstone at or after `position`. It keeps failing, because a reply can be
-/// lost. At offset 0 it has read no value yet.
-fn check_tombstones(log: &Log, since: TimestampMs, position: Offset) -> Result<()> {
-    if position == Offset::ZERO {
-        return Ok(());
-    }
-    let removed = log.removal_missed_since(since, position)?;
-    match removed.and_then(|removed| log.missed_tombstones(removed, position)) {
-        Some(error) => Err(error.context("the reader needs a new subscription")),
-        None => Ok(()),
+/// Gives the `records` that a member has read at `place` the tokens by which it acknowledges them.
+fn add_tokens(records: &mut [Delivery], reader: &Reader, place: &Place, epoch: u64) {
+    for record in records {
+        record.token = Token {
+            member: reader.id,
+            log_index: place.log_index,
+            offset: record.offset.0,
+            serial: epoch,
+        };
     }
 }
 

@@ -7,6 +7,7 @@ mod dead_letters;
 mod fetch;
 mod member;
 mod suspects;
+mod tombstones;
 
 use std::sync::Arc;
 
@@ -91,9 +92,6 @@ impl Subscriptions {
             epoch: self.first_cursor(reader)?,
             ..Progress::default()
         };
-        if fetch::keeps_start_time(&topic, reader) {
-            progress.epoch = topic.first_log().now().0.cast_unsigned();
-        }
         for (log_index, log) in (0..).zip(topic.logs()) {
             let mut end = Offset::MAX;
             if options.stop_at_end {
