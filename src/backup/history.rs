@@ -310,21 +310,17 @@ impl Stager<'_> {
         let held = (!self.is_new).then(|| self.load_held(&topic.config));
         let held = held.transpose()?;
         let held_end = held.as_ref().map(Log::end_offset);
-        if held_end.unwrap_or_default() < self.synced_end {
-            let lost = LostSegment {
-                offsets: held_end.unwrap_or_default()..Offset::MAX,
-                is_accepted: false,
-            };
-            self.check_no_loss("it is damaged", vec![lost], None)?;
-        }
+        self.check_reaches_synced_end(held_end.unwrap_or_default())?;
         if let Some(held) = &held {
             self.check_continues(view, log, held)?;
         }
+        // A history is never truncated, so it takes no record that a replica may still lose.
+        let upto = state.entries.committed_end(log);
         let mut from = held_end.unwrap_or_default();
         let (mut pieces, mut corruption) = (Vec::new(), None);
         if !history.only_expires {
             from = from.max(log.start_offset());
-            (pieces, corruption) = read_pieces(log, from)?;
+            (pieces, corruption) = read_pieces(log, from..upto)?;
             // The history ends at this corrupt range. It becomes a gap, or the source would delete the intact records after it too.
             if held.is_some()
                 && pieces.is_empty()
@@ -332,11 +328,11 @@ impl Stager<'_> {
                 && Offset(resume) < log.end_offset()
             {
                 from = Offset(resume);
-                (pieces, corruption) = read_pieces(log, from)?;
+                (pieces, corruption) = read_pieces(log, from..upto)?;
             }
         }
         let mut end = pieces.last().map_or(from, |last| last.offsets.end);
-        if corruption.is_none() && !history.only_expires {
+        if corruption.is_none() && !history.only_expires && upto == log.end_offset() {
             end = log.end_offset();
         } else {
             state.limit_to(view, log, from..end)?;
@@ -408,6 +404,18 @@ impl Stager<'_> {
             lost_tail: None,
             missed: unreported,
         })
+    }
+
+    /// Fails if the history's log, which ends at `end`, has lost records that were synced.
+    fn check_reaches_synced_end(&self, end: Offset) -> Result<()> {
+        if end >= self.synced_end {
+            return Ok(());
+        }
+        let lost = LostSegment {
+            offsets: end..Offset::MAX,
+            is_accepted: false,
+        };
+        self.check_no_loss("it is damaged", vec![lost], None)
     }
 
     /// Loads the history's log as recovery would leave it, without changing it. It ends before any corruption, such as the
@@ -637,8 +645,10 @@ fn batch_at(log: &Log, offset: Offset) -> Result<Option<BatchHeader>> {
     })
 }
 
-/// Verifies the batches of `log` from the one that holds the offset `from`. Also returns the corruption at which they end early.
-fn read_pieces(log: &Log, from: Offset) -> Result<(Vec<Piece>, Option<Error>)> {
+/// Verifies the batches of `log` from the one that holds the first of the `offsets`, up to the last that ends within them. Also returns
+/// the corruption at which they end early.
+fn read_pieces(log: &Log, offsets: Range<Offset>) -> Result<(Vec<Piece>, Option<Error>)> {
+    let from = offsets.start;
     let (segments, mut pieces) = (log.segments(), Vec::<Piece>::new());
     for (segment, limit) in with_limits(segments.from_floor(from), log.end_offset()) {
         let mut reader = segment.reader_from(from, limit, Consumer::Inspection)?;
@@ -650,6 +660,9 @@ fn read_pieces(log: &Log, from: Offset) -> Result<(Vec<Piece>, Option<Error>)> {
                 Step::End => break,
             };
             let (header, end) = (batch.header, batch.header.last_offset.next());
+            if end > offsets.end {
+                return Ok((pieces, None));
+            }
             if let Some(piece) = pieces[earlier..].last_mut() {
                 (piece.bytes.end, piece.offsets.end) = (batch.end(), end);
                 continue;

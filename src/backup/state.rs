@@ -100,7 +100,7 @@ impl LogState {
         })
     }
 
-    /// Fits the state to a backup that has only these `offsets`, because it ends at corruption.
+    /// Fits the state to a backup that has only these `offsets`, because it ends at corruption or at a high watermark.
     pub(super) fn limit_to(
         &mut self,
         view: &View<'_>,
@@ -135,6 +135,14 @@ pub(super) struct Entries {
 }
 
 impl Entries {
+    /// The offset below which `log` is committed. Only a replica's checkpointed high watermark counts.
+    pub(super) fn committed_end(&self, log: &Log) -> Offset {
+        match self.replica {
+            Some(_) => self.high_watermark.min(log.end_offset()),
+            None => log.end_offset(),
+        }
+    }
+
     /// The entries for a backup that has these `offsets` of `log`.
     fn of(view: &View<'_>, log: &Log, offsets: Range<Offset>) -> Self {
         let facts = &view.facts;

@@ -236,6 +236,9 @@ fn a_replicated_partition_keeps_the_brokers_high_watermark() {
     assert_eq!(shell.run(committed).trim(), "60");
 
     shell.run("klog copy data copy plain; klog backup data -o p.tar; klog restore p.tar restored");
+    shell.run("klog copy data history plain --keep 9000d");
+    // A history takes whole batches, which have 25 records.
+    assert_eq!(shell.run("klog cat history plain | wc -l").trim(), "50");
     for dir in ["copy", "restored"] {
         assert_eq!(shell.run(&committed.replace("data", dir)).trim(), "60");
     }
@@ -243,6 +246,8 @@ fn a_replicated_partition_keeps_the_brokers_high_watermark() {
     crashed.run(
         "f=$(ls data/__cluster_metadata-0/*.log | tail -1); head -c 40 $f > torn; cat torn >> $f",
     );
+    assert_eq!(crashed.run(committed).trim(), "60");
+    crashed.run("truncate -s 100 data/__cluster_metadata-0/*.checkpoint");
     assert_eq!(crashed.run(committed).trim(), "60");
 
     let store = klog::Store::open(shell.path().join("data")).unwrap();
@@ -259,6 +264,7 @@ fn a_replicated_partition_keeps_the_brokers_high_watermark() {
 
     shell.run("klog config data plain --release-high-watermark");
     assert_eq!(shell.run(committed).trim(), "100");
+    shell.run("klog copy data history plain; cmp <(klog cat data plain) <(klog cat history plain)");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Finds out whether the log directories belong to a Kafka broker, and reads the configuration of its topics from its KRaft metadata log.
 
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 
 use super::metadata_log;
@@ -62,9 +62,9 @@ impl BrokerTopic {
 #[derive(Debug)]
 pub(crate) struct BrokerView {
     metadata: Metadata,
-    /// The partitions of this broker that have a replica on another one too. A crash can leave a defect at the end of the metadata log,
-    /// so this uses what precedes one.
-    replicated: HashSet<TopicPartition>,
+    /// The number of replicas of each partition of this broker. A crash can leave a defect at the end of the metadata log, so this has
+    /// what precedes one.
+    replica_counts: BTreeMap<TopicPartition, usize>,
     /// The directory of the metadata log, if one was found.
     metadata_dir: Option<PathBuf>,
     /// Whether a log directory holds `remote-log-index-cache`, which is a sign of tiered storage.
@@ -117,7 +117,7 @@ impl BrokerView {
         let found = candidates
             .map(|dir| dir.join(format!("{CLUSTER_METADATA_TOPIC}-0")))
             .find(is_there);
-        let mut replicated = HashSet::new();
+        let mut replica_counts = BTreeMap::new();
         let metadata = match &found {
             Some(path) => {
                 let (mut cluster, mut outcome) = read_for_node(fs, dirs, path);
@@ -125,11 +125,7 @@ impl BrokerView {
                     // One retry, because a live broker may have been appending, or deleting a snapshot.
                     (cluster, outcome) = read_for_node(fs, dirs, path);
                 }
-                for (partition, replicas) in hosted(&cluster) {
-                    if replicas > 1 {
-                        replicated.insert(partition);
-                    }
-                }
+                replica_counts = hosted(&cluster);
                 let parsed = outcome.and_then(|()| parse(&cluster));
                 parsed.unwrap_or_else(|e| Metadata::Unusable(e.context(path.display())))
             }
@@ -138,7 +134,7 @@ impl BrokerView {
         };
         Self {
             metadata,
-            replicated,
+            replica_counts,
             metadata_dir: found,
             has_remote_cache: any_holds(REMOTE_INDEX_CACHE),
             failure: failure.into_inner(),
@@ -160,9 +156,12 @@ impl BrokerView {
         (!replicas.is_empty()).then(|| replicas.into_iter().filter(|node| *node != own).collect())
     }
 
-    /// Whether the metadata shows that another broker has a replica of the partition.
+    /// Whether another broker has a replica of the partition. That is assumed if a defect in the metadata hides the answer.
     pub(super) fn is_replicated(&self, partition: &TopicPartition) -> bool {
-        self.replicated.contains(partition)
+        match self.replica_counts.get(partition) {
+            Some(replicas) => *replicas > 1,
+            None => matches!(self.metadata, Metadata::Unusable(_)),
+        }
     }
 
     /// The partitions that the metadata log in `dir` assigns to the broker whose log directories are `dirs`. Empty if it cannot be read.
