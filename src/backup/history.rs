@@ -325,7 +325,7 @@ impl Stager<'_> {
             if held.is_some()
                 && pieces.is_empty()
                 && let Some(resume) = corruption.as_ref().and_then(Error::resume_offset)
-                && Offset(resume) < log.end_offset()
+                && Offset(resume) < upto
             {
                 from = Offset(resume);
                 (pieces, corruption) = read_pieces(log, from..upto)?;

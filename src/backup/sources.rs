@@ -209,8 +209,8 @@ impl<'a> Sources<'a> {
                 }
             }
             let loaded = load(view, partition, &mut self.topics, self.config);
-            // A backup may lack the broker's metadata, so it marks the log as a replica itself.
-            if self.topics.is_replicated_by_broker(partition) {
+            // The directory lists a replica only at its next checkpoint, and a broker's never. A backup may lack the other evidence.
+            if self.topics.is_replica(partition) || self.topics.is_replicated_by_broker(partition) {
                 view.facts.replica = Some(Offset::ZERO);
             }
             let log = loaded.as_ref().ok().map(|(log, _)| log);

@@ -9,8 +9,9 @@ use klog::unstable::backup::Backup;
 use klog::unstable::inspect::Selection;
 use klog::unstable::io::OpenMode;
 use klog::{
-    BackupOptions, Clock, ConfigSet, ErrorKind, FileSystem, FindingKind, Log, Manager,
-    ManagerOptions, MissingDir, Offset, Pass, SimFs, SystemClock, WriteBatch,
+    BackupOptions, Clock, ConfigSet, CreateOptions, ErrorKind, FileSystem, FindingKind, Log,
+    Manager, ManagerOptions, MissingDir, Offset, Pass, SimFs, SystemClock, TopicPartition,
+    WriteBatch,
 };
 
 use super::archives::Archive;
@@ -500,6 +501,58 @@ fn a_corrupt_batch_of_the_source_becomes_a_gap() {
     assert!(passed[0].1.contains("offsets 3..3"), "{passed:?}");
     must_update(&disk, None);
     assert_eq!(kept(&disk), [0, 1, 2, 4, 5, 6, 7]);
+}
+
+fn open_replica(disk: &SimFs) -> (Manager, Arc<Log>) {
+    let manager = open(disk, "/data", &[]);
+    let mut options = CreateOptions::default();
+    options.is_watermark_manual = true;
+    let log = manager.get_or_create_log(&TopicPartition::new("t", 0), &options);
+    (manager, log.unwrap())
+}
+
+#[test]
+fn the_history_of_a_replica_has_only_committed_records() {
+    for seed in 0..20 {
+        let (disk, mut random) = (SimFs::new(), Random::new(seed));
+        let (mut manager, mut log) = open_replica(&disk);
+        for _ in 0..8 {
+            fill(&log, 3);
+            let committed = log.high_watermark() + *random.pick(&[0, 1, 2]);
+            log.raise_high_watermark(committed).unwrap();
+            let restarts = random.once_in(3);
+            if restarts {
+                manager.close().unwrap();
+                (manager, log) = open_replica(&disk);
+            }
+            must_update(&disk, FOREVER);
+            // Only a close is certain to checkpoint the high watermark.
+            let end = kept(&disk).len() as i64;
+            assert!(
+                end == committed.0 || end < committed.0 && !restarts,
+                "seed {seed}"
+            );
+            if random.once_in(2) {
+                manager.truncate_to(&log, committed).unwrap();
+            }
+        }
+    }
+}
+
+#[test]
+fn corruption_above_a_replicas_high_watermark_becomes_no_gap() {
+    let disk = SimFs::new();
+    let (manager, log) = open_replica(&disk);
+    fill(&log, 6);
+    log.roll().unwrap();
+    fill(&log, 2);
+    log.raise_high_watermark(Offset(3)).unwrap();
+    manager.close().unwrap();
+    must_update(&disk, FOREVER);
+    corrupt_offset_3(&disk, "/data");
+    let stopped = failures(update(&disk, None));
+    assert!(stopped[0].1.contains("ends at offset 3"), "{stopped:?}");
+    assert_eq!(kept(&disk), [0, 1, 2]);
 }
 
 #[test]
