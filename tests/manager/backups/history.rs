@@ -505,8 +505,10 @@ fn a_corrupt_batch_of_the_source_becomes_a_gap() {
 
 fn open_replica(disk: &SimFs) -> (Manager, Arc<Log>) {
     let manager = open(disk, "/data", &[]);
-    let mut options = CreateOptions::default();
-    options.is_watermark_manual = true;
+    let options = CreateOptions {
+        is_watermark_manual: true,
+        ..CreateOptions::default()
+    };
     let log = manager.get_or_create_log(&TopicPartition::new("t", 0), &options);
     (manager, log.unwrap())
 }
@@ -527,7 +529,7 @@ fn the_history_of_a_replica_has_only_committed_records() {
             }
             must_update(&disk, FOREVER);
             // Only a close is certain to checkpoint the high watermark.
-            let end = kept(&disk).len() as i64;
+            let end = i64::try_from(kept(&disk).len()).unwrap();
             assert!(
                 end == committed.0 || end < committed.0 && !restarts,
                 "seed {seed}"
