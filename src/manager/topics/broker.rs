@@ -160,7 +160,8 @@ impl BrokerView {
     pub(super) fn is_replicated(&self, partition: &TopicPartition) -> bool {
         match self.replica_counts.get(partition) {
             Some(replicas) => *replicas > 1,
-            None => matches!(self.metadata, Metadata::Unusable(_)),
+            // After a failure the metadata log is only assumed to exist, and the logs may be no broker's at all.
+            None => matches!(self.metadata, Metadata::Unusable(_)) && self.failure.is_none(),
         }
     }
 
