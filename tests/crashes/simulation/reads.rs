@@ -428,6 +428,8 @@ impl World {
             {
                 true
             }
+            // `check_missed_tombstone` judges this one below.
+            _ if is_missed_tombstone(e) => true,
             ErrorKind::OffsetOutOfRange => before < start.0 || world.has_corruption(log),
             _ => world.explains_corruption(Some(log), e),
         };
@@ -454,6 +456,9 @@ impl World {
                 reader
                     .passed
                     .extend(entries.filter(is_reported).map(|e| e.id));
+            }
+            Outcome::Refused(e) if is_missed_tombstone(&e) => {
+                self.check_missed_tombstone(log, before, e.offset())?;
             }
             Outcome::Refused(e) if e.kind() == ErrorKind::OffsetOutOfRange => {
                 let position = reader.cursor.position();
@@ -535,7 +540,7 @@ impl World {
         Ok(())
     }
 
-    /// Checks that a group at `position` was told of `removed` tombstones only if one was sent to an offset that it has not passed.
+    /// Checks that a reader at `position` was told of `removed` tombstones only if one was sent to an offset that it has not passed.
     pub(super) fn check_missed_tombstone(
         &mut self,
         log: usize,
