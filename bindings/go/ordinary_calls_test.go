@@ -44,3 +44,21 @@ func TestTheTimestampZeroMeansNowAndANegativeOffsetDeletesNothing(t *testing.T) 
 		expectEqual(t, must[*klog.Record](t)(log.Get(offset, klog.Decided)).Timestamp.After(before), true)
 	}
 }
+
+func TestACursorFailsOnceAfterItHasMissedATombstone(t *testing.T) {
+	log := created(t, klog.Config{"cleanup.policy": "compact", "delete.retention.ms": "2"})
+	put := func(key string, value []byte) { must[int64](t)(log.AppendOne([]byte(key), value, time.Time{})) }
+	put("deleted", []byte("v"))
+	cursor := must[*klog.Cursor](t)(log.Cursor(0, nil))
+	expectEqual(t, must[*klog.Record](t)(cursor.Next(t.Context())).Offset, 0)
+	put("deleted", nil)
+	// The first pass removes the value, and the second one its tombstone.
+	for range 2 {
+		time.Sleep(10 * time.Millisecond)
+		put("kept", []byte("v"))
+		must[klog.CleanResult](t)(log.Clean(t.Context(), &klog.CleanOptions{Roll: true}))
+	}
+	_, err := cursor.Next(t.Context())
+	expectError(t, err, klog.ErrOffsetOutOfRange)
+	expectEqual(t, must[*klog.Record](t)(cursor.Next(t.Context())).Offset, 3)
+}

@@ -18,8 +18,9 @@ use super::contents::create_marker;
 use super::indexes::build_indexes;
 use super::stage::{Snapshot, Staged, staged_path};
 use super::target::{STAGED, TAIL, Target};
-use super::{Copied, links};
+use super::{Copied, links, tombstones};
 use crate::error::Result;
+use crate::format::log_properties::RemovedTombstones;
 use crate::format::manifest::LostSegment;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::writer_history::{self, WriterHistory};
@@ -73,7 +74,9 @@ impl Target {
         if self.checkpoints.starts.get(partition) > Some(staged.copied.start) {
             remove_snapshots(fs, dir)?;
         }
-        store_identity(fs, staged)?;
+        // An interrupted update may have stored a removal of tombstones without applying it.
+        let applied = PropertiesFile::read_removal(fs, dir)?.filter(|_| was_clean);
+        store_identity(fs, staged, applied)?;
         // Records that the source has deleted must not show, but the copy must not be empty until the new ones do.
         // An entry is removed only after the segments whose records it hides.
         let start = staged.copied.start;
@@ -99,6 +102,10 @@ impl Target {
         }
         store_manifest(fs, staged)?;
         change_segments(fs, staged)?;
+        if !staged.is_new && !layout.swapped.is_empty() {
+            // A new removal also concerns the readers that have begun during the change.
+            store_properties(fs, staged, applied)?;
+        }
         if !is_start_early {
             store_start(self)?;
         }
@@ -221,7 +228,11 @@ fn remove_foreign(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
 }
 
 /// Stores the ids, the configuration and the writer history. As in the source, they precede the records.
-fn store_identity(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
+fn store_identity(
+    fs: &dyn FileSystem,
+    staged: &Staged,
+    applied: Option<RemovedTombstones>,
+) -> Result<()> {
     let dir = &staged.dir;
     if let Some(id) = staged.state.topic_id {
         store(
@@ -230,19 +241,7 @@ fn store_identity(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
             &partition_metadata::write(id),
         )?;
     }
-    let provisional = dir.join(log_properties::NEW_FILE);
-    match &staged.state.properties {
-        // It is being written, or a power cut came before the first flush. Under this name a load knows that.
-        Some(file) if file.is_new && log_properties::parse(&file.content).is_err() => {
-            PropertiesFile::remove_id(fs, dir)?;
-            store(fs, &provisional, &file.content)?;
-        }
-        Some(file) => {
-            store(fs, &dir.join(log_properties::FILE), &file.content)?;
-            remove_file_if_exists(fs, &provisional)?;
-        }
-        None => PropertiesFile::remove_id(fs, dir)?,
-    }
+    store_properties(fs, staged, applied)?;
     let path = dir.join(writer_history::FILE);
     if staged.state.writers != WriterHistory::default() {
         store(fs, &path, &staged.state.writers.write())?;
@@ -250,6 +249,31 @@ fn store_identity(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
         fs.sync_dir(dir)?;
     }
     Ok(())
+}
+
+/// Stores `klog.properties`. For `applied`, see [`tombstones::properties_for_copy`].
+fn store_properties(
+    fs: &dyn FileSystem,
+    staged: &Staged,
+    applied: Option<RemovedTombstones>,
+) -> Result<()> {
+    let dir = &staged.dir;
+    let Some(file) = &staged.state.properties else {
+        return PropertiesFile::remove_id(fs, dir);
+    };
+    let provisional = dir.join(log_properties::NEW_FILE);
+    // It is being written, or a power cut came before the first flush. Under this name a load knows that.
+    if file.is_new && log_properties::parse(&file.content).is_err() {
+        PropertiesFile::remove_id(fs, dir)?;
+        return store(fs, &provisional, &file.content);
+    }
+    let content = if staged.is_new {
+        file.content.clone()
+    } else {
+        tombstones::properties_for_copy(&file.content, applied)
+    };
+    store(fs, &dir.join(log_properties::FILE), &content)?;
+    remove_file_if_exists(fs, &provisional).map(drop)
 }
 
 /// Unlists the segments that will be removed, and stores the source's losses. Closing the copy lists its new segments.

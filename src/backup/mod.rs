@@ -25,6 +25,7 @@ mod sources;
 mod stage;
 mod state;
 mod target;
+mod tombstones;
 mod transactions;
 
 use std::collections::BTreeSet;

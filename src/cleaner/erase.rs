@@ -59,7 +59,12 @@ impl<'a> Eraser<'a> {
 
     /// Removes the chosen records, and deletes the files that held them. Corruption anywhere in the log fails the call before any
     /// change, because a corrupt batch may hold such a record.
-    pub(crate) fn erase(&mut self) -> Result<Erased> {
+    ///
+    /// `before_removal` receives the offset of the last chosen tombstone of a segment, before the swap that removes it.
+    pub(crate) fn erase(
+        &mut self,
+        before_removal: &dyn Fn(Offset) -> Result<()>,
+    ) -> Result<Erased> {
         self.log.resume()?;
         // This is taken before the search, so that a truncation from here on is detected.
         let (_, truncations) = self.log.segments_and_truncations();
@@ -75,7 +80,7 @@ impl<'a> Eraser<'a> {
             self.log.flush()?;
         }
         for segment in affected {
-            let rewritten = self.rewrite(&segment, truncations);
+            let rewritten = self.rewrite(&segment, truncations, before_removal);
             // This precedes the error check, because a failed rewrite may have replaced the segment.
             self.log.published().note_erasure();
             rewritten?;
@@ -113,7 +118,12 @@ impl<'a> Eraser<'a> {
     }
 
     /// Replaces a segment with a copy that lacks the chosen records. Fails if the log was truncated since `truncations` was taken.
-    fn rewrite(&mut self, segment: &Arc<Segment>, truncations: TruncationCount) -> Result<()> {
+    fn rewrite(
+        &mut self,
+        segment: &Arc<Segment>,
+        truncations: TruncationCount,
+        before_removal: &dyn Fn(Offset) -> Result<()>,
+    ) -> Result<()> {
         let aborted = segment.aborted_txns()?;
         let mut files = Files::begin(
             self.log,
@@ -122,16 +132,27 @@ impl<'a> Eraser<'a> {
             SEGMENT_BYTES_MAX,
         )?;
         let mut source = Source::new(segment, 0..segment.size_bytes(), Offset::MAX, &self.options);
+        let mut last_tombstone = None;
+        let mut is_erased = |record: &Record<'_>| {
+            let is_erased = (self.is_erased)(record);
+            if is_erased && record.value.is_none() {
+                last_tombstone = Some(record.offset);
+            }
+            is_erased
+        };
         while let Some(scanned) = source.next()? {
             let locate = |e| source.name.locate(e, &scanned);
             let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
             let bytes = self
                 .rewriter
-                .without(&batch, self.is_erased)
+                .without(&batch, &mut is_erased)
                 .map_err(locate)?;
             files.add(bytes, aborted_by(&aborted, &scanned.header))?;
         }
         files.finish()?;
+        if let Some(offset) = last_tombstone {
+            before_removal(offset)?;
+        }
         self.log.replace_segments(
             files.hand_over(),
             std::slice::from_ref(segment),

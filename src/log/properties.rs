@@ -10,7 +10,7 @@
 use std::path::Path;
 
 use crate::error::Result;
-use crate::format::log_properties::{FILE, NEW_FILE, parse};
+use crate::format::log_properties::{FILE, NEW_FILE, RemovedTombstones, parse};
 use crate::io::{DirEntry, FileSystem, OpenMode, read_file, remove_file_if_exists, replace_file};
 
 /// The change marker of a log that has no `klog.properties` yet. The usual marker, an empty `NEW_FILE`, would be mistaken there for the
@@ -35,6 +35,15 @@ impl PropertiesFile {
             }
         }
         Ok(None)
+    }
+
+    /// Reads the latest removal of tombstones from the file of a partition directory. A corrupt file knows of none.
+    pub(crate) fn read_removal(
+        fs: &dyn FileSystem,
+        dir: &Path,
+    ) -> Result<Option<RemovedTombstones>> {
+        let stored = Self::read(fs, dir)?.and_then(|file| parse(&file.content).ok());
+        Ok(stored.and_then(|stored| stored.removed_tombstones))
     }
 
     /// Writes the file of a new log without syncing it. Pass the result to `Log::defer_properties`.

@@ -66,7 +66,8 @@ fn with_missed_tombstones(sim: &Sim) -> SimProcess {
 fn assert_told(member: &Subscription) {
     // A reply may be lost, so the error stays.
     for _ in 0..2 {
-        let text = "needs a new subscription: compaction has removed tombstones of t-";
+        let text =
+            "needs a new subscription: compaction or an erasure has removed tombstones of t-";
         fails(member.receive(NOW), ErrorKind::OffsetOutOfRange, text);
     }
     member.close();

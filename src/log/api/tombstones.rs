@@ -11,11 +11,13 @@
 //! done. A commit that follows the removal gets a later time only if the group knew of it.
 //!
 //! A reader without a group has no commit, so the time at which it began to read decides: see [`Log::removal_missed_since`].
+//!
+//! An erasure and the update of a copy (`backup/tombstones.rs`) store a removal too.
 
 use std::collections::BTreeMap;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::log_properties::{self, RemovedTombstones};
+use crate::format::log_properties::RemovedTombstones;
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::timer;
 use crate::io::sync::Mutex;
@@ -44,11 +46,9 @@ impl Log {
             && ![OFFSETS_TOPIC, timer::TOPIC].contains(&&*self.partition().topic)
     }
 
-    /// Reads the latest removal from the file, because the owner may be another process. A corrupt file knows of none.
+    /// Reads the latest removal from the file, because the owner may be another process.
     pub(crate) fn read_removed_tombstones(&self) -> Result<Option<RemovedTombstones>> {
-        let file = PropertiesFile::read(self.local.fs(), &self.dir())?;
-        let properties = file.and_then(|file| log_properties::parse(&file.content).ok());
-        let removed = properties.and_then(|properties| properties.removed_tombstones);
+        let removed = PropertiesFile::read_removal(self.local.fs(), &self.dir())?;
         self.remember_removed_tombstones(removed);
         Ok(removed)
     }
@@ -107,6 +107,14 @@ impl Log {
         self.now().max(latest.first_later_time())
     }
 
+    /// The time that the log's records date from. A read-only log may still have values that its owner has removed since.
+    pub(crate) fn current_at(&self) -> TimestampMs {
+        match &self.refresher {
+            Some(refresher) => refresher.current_at(),
+            None => self.now(),
+        }
+    }
+
     /// Returns the latest removal, if a reader that began at `since` and is now at `position` may have read a value that one of its
     /// tombstones had deleted.
     pub(crate) fn removal_missed_since(
@@ -132,7 +140,7 @@ impl Log {
             return None;
         }
         let text = format!(
-            "compaction has removed tombstones of {} up to offset {last}, which the reader at offset {position} has not seen, so it may \
+            "compaction or an erasure has removed tombstones of {} up to offset {last}, which the reader at offset {position} has not seen, so it may \
              keep deleted keys; rebuild its state from the log start, or try again to continue at offset {position}. To give readers \
              more time, raise delete.retention.ms or set klog.retention.groups",
             self.partition()

@@ -25,7 +25,7 @@ enum Reader {
     },
     /// A reader without a group, which is checked only for the values that this cursor has read.
     Plain {
-        /// The time of the first read since the cursor was opened or moved.
+        /// [`crate::log::Log::current_at`] at the first read since the cursor was opened or moved.
         reads_since: Option<TimestampMs>,
         /// The removal that it has reported last.
         reported: Option<RemovedTombstones>,
@@ -143,7 +143,7 @@ impl Cursor {
                 reported,
             } => {
                 let Some(since) = *reads_since else {
-                    *reads_since = Some(log.now());
+                    *reads_since = Some(log.current_at());
                     watch.counters = counters;
                     return Ok(None);
                 };

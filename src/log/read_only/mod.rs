@@ -29,7 +29,7 @@ mod watch;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use super::load::{HighWatermark, LoadOptions, Loaded, Source};
 use super::local::{LocalLog, LogPlace};
@@ -100,6 +100,8 @@ pub(super) struct Refresher {
     last_clean_check: Mutex<Option<([FileVersion; 2], FileIdentity)>>,
     /// Whether `klog.properties`, which has the log's id and topic settings, may have changed since the manager read it.
     has_new_properties: AtomicBool,
+    /// See [`Self::current_at`].
+    current_at: AtomicI64,
     watching: Mutex<Watching>,
 }
 
@@ -256,7 +258,13 @@ impl Refresher {
             seen: Mutex::new(seen),
             last_clean_check: Mutex::default(),
             has_new_properties: AtomicBool::new(false),
+            current_at: AtomicI64::new(local.clock().now().0),
         }
+    }
+
+    /// When the log was last known to match its files: the time of its loading, or the start of its last complete refresh.
+    pub(super) fn current_at(&self) -> TimestampMs {
+        TimestampMs(self.current_at.load(Ordering::Acquire))
     }
 
     /// Applies the owner's changes since the last refresh. `stored` has the owner's checkpoints, if the caller has read them again. If the
@@ -293,8 +301,11 @@ impl Refresher {
             seen.stored = *stored;
         }
         seen.outcome = None;
+        let started = self.local.clock().now();
         let is_complete = self.apply_changes(seen, versions, last_versions, places);
-        if !matches!(is_complete, Ok(true)) {
+        if matches!(is_complete, Ok(true)) {
+            self.current_at.store(started.0, Ordering::Release);
+        } else {
             versions = None;
         }
         let has_grown = self.published.end_offset() > old_end;

@@ -36,10 +36,11 @@ use crate::cleaner::stats::{Cleaned, Stats};
 use crate::cleaner::throttle::Throttle;
 use crate::cleaner::watch::CancelCheck;
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::log_properties::RemovedTombstones;
 use crate::io::sync::Mutex;
 use crate::io::{Borrower, Stopwatch};
 use crate::log::{EventKind, Log};
-use crate::types::{MAX_RELATIVE_OFFSET, Offset, TopicPartition};
+use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, TopicPartition};
 
 use choice::Ranking;
 use gauges::LastRuns;
@@ -277,7 +278,11 @@ impl Compaction {
         log.check_open()?;
         Self::take_headroom(log, &work, None)?;
         dir.health().journal().erase(self.context.fs())?;
-        let erased = eraser.erase().map_err(|e| dir.record_error(e))?;
+        // The erased values are readable until their tombstone goes.
+        let before_removal = |offset| self.note_removed_tombstones(log, offset, 0);
+        let erased = eraser
+            .erase(&before_removal)
+            .map_err(|e| dir.record_error(e))?;
         let active_base = log.ends().0.segment_base;
         let is_queue = log.config().rules.deletes_when_consumed;
         if is_queue && erased.records > 0 && self.dirs.cleaner_offset(log)? < Some(active_base) {
@@ -358,13 +363,23 @@ impl Compaction {
         Ok(())
     }
 
-    /// Durably records that tombstones up to `last_offset` are about to be removed, so that a group that has not read them notices.
-    fn note_removed_tombstones(&self, log: &Log, last_offset: Offset) -> Result<()> {
-        if !log.reports_removed_tombstones() {
+    /// Durably records that tombstones up to `last_offset` are about to be removed, so that a reader that has not read them notices.
+    /// The values that they deleted have been gone for at least `values_gone_ms`.
+    fn note_removed_tombstones(
+        &self,
+        log: &Log,
+        last_offset: Offset,
+        values_gone_ms: i64,
+    ) -> Result<()> {
+        if !log.reports_removed_tombstones() || !log.config().cleanup_policy.compact {
             return Ok(());
         }
-        let time = self.groups.removal_time(log);
-        self.topics.note_removed_tombstones(log, last_offset, time)
+        let removed = RemovedTombstones {
+            last_offset,
+            time: self.groups.removal_time(log),
+            values_gone_at: TimestampMs(log.now().0.saturating_sub(values_gone_ms)),
+        };
+        self.topics.note_removed_tombstones(log, removed)
     }
 
     /// Cleans the `examined` range of a log, checkpoints the new first dirty offset, and ends the `work`.
@@ -412,7 +427,10 @@ impl Compaction {
         };
         let stopwatch = Stopwatch::start();
         let cleanable = examined.cleanable;
-        let before_removal = |offset| self.note_removed_tombstones(log, offset);
+        // A tombstone stays for `delete.retention.ms` from the start of the pass that removes its value. That pass takes some time itself,
+        // so only half of the period is certain.
+        let values_gone_ms = log.config().delete_retention_ms / 2;
+        let before_removal = |offset| self.note_removed_tombstones(log, offset, values_gone_ms);
         let outcome =
             pass::clean_and_release(log, examined, &pass_options, surroundings, &before_removal);
         if let Ok(cleaned) = &outcome

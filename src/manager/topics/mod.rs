@@ -35,7 +35,7 @@ use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::io::sync::Mutex;
 use crate::log::{Event, EventKind, FindingKind, Log};
-use crate::types::{Offset, TimestampMs, TopicPartition};
+use crate::types::TopicPartition;
 
 pub(super) use broker::BrokerOffsets;
 pub use broker::BrokerTopic;
@@ -178,21 +178,12 @@ impl Topics {
         }
     }
 
-    /// Durably records that compaction is about to remove tombstones up to `last_offset`. `log/api/tombstones.rs` has the rule.
+    /// Durably records that tombstones are about to be removed. `log/api/tombstones.rs` has the rule.
     pub(super) fn note_removed_tombstones(
         &self,
         log: &Log,
-        last_offset: Offset,
-        time: TimestampMs,
+        removed: RemovedTombstones,
     ) -> Result<()> {
-        // A tombstone stays for `delete.retention.ms` from the start of the pass that removes its value. That pass takes some time itself,
-        // so only half of the period is certain.
-        let certain_ms = log.config().delete_retention_ms / 2;
-        let removed = RemovedTombstones {
-            last_offset,
-            time,
-            values_gone_at: TimestampMs(log.now().0.saturating_sub(certain_ms)),
-        };
         let mut topics = self.stored.lock();
         let removed = topics.note_removed_tombstones(log.partition(), removed);
         log.remember_removed_tombstones(removed);

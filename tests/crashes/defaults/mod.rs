@@ -6,6 +6,7 @@ mod producers;
 mod replicas;
 mod retention;
 mod rings;
+mod tombstone_readers;
 mod tombstones;
 
 use std::sync::Arc;

@@ -1,17 +1,17 @@
 //! If a tombstone is gone after a crash, a group that has not read it fails once. So does an open cursor without a group.
 
 use klog::{
-    CleanOptions, ConfigSet, CursorOptions, ErrorKind, Manager, Offset, OffsetReset, Roll,
+    CleanOptions, ConfigSet, CursorOptions, ErrorKind, Manager, Offset, OffsetReset, Pass, Roll,
     WriteDurability,
 };
 
 use super::{Machine, below, for_seeds, log, offsets, put};
 use crate::crash::Random;
 
-const KEYS: &str =
+pub(super) const KEYS: &str =
     "t:cleanup.policy=compact t:delete.retention.ms=1000 t:internal.segment.bytes=400";
 
-fn compact(manager: &Manager) {
+pub(super) fn compact(manager: &Manager) {
     let options = CleanOptions {
         roll: Roll::First,
         ..CleanOptions::default()
@@ -156,4 +156,31 @@ fn a_cursor_without_a_group_fails_once_only_if_it_may_keep_a_deleted_key() {
         while !cursor.next_records(100).unwrap().is_empty() {}
         assert_eq!(cursor.position(), Offset(6));
     }
+}
+
+#[test]
+fn a_group_fails_once_if_an_erasure_removes_a_tombstone_that_it_has_not_read() {
+    let machine = Machine::new();
+    let manager = machine.open(KEYS);
+    let log = log(&manager, 0);
+    for (key, value) in [
+        ("erased", Some(&b"v"[..])),
+        ("erased", None),
+        ("a", Some(b"v")),
+        ("b", Some(b"v")),
+    ] {
+        put(&log, key, value).unwrap();
+    }
+    for (group, position) in [("slow", 1), ("done", 2)] {
+        manager
+            .commit_offset(&log, group, Offset(position), WriteDurability::Synced)
+            .unwrap();
+    }
+    for key in [&b"erased"[..], b"a"] {
+        manager.erase_key(&log, key, Pass::Apply, None).unwrap();
+    }
+    manager.close().unwrap();
+    let manager = machine.open("");
+    assert!(is_told(&manager, "slow", 1));
+    assert!(!is_told(&manager, "slow", 1) && !is_told(&manager, "done", 2));
 }

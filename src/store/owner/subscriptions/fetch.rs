@@ -63,7 +63,7 @@ impl Subscriptions {
         {
             return self.wait(&topic, session, version, None);
         }
-        let start_time = tombstones::start_time(&topic, reader, &mut progress);
+        let start_time = tombstones::start_time(&topic, reader, &mut progress)?;
         let mut records = Vec::new();
         let mut bytes = 0;
         let mut visited = 0;

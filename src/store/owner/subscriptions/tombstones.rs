@@ -16,18 +16,22 @@ pub(super) fn start_time(
     topic: &Topic,
     reader: &Reader,
     progress: &mut Progress,
-) -> Option<TimestampMs> {
+) -> Result<Option<TimestampMs>> {
     let log = topic.first_log();
     if reader.group.is_some()
         || !log.config().cleanup_policy.compact
         || dead_letter_origin(topic.name()).is_some()
     {
-        return None;
+        return Ok(None);
     }
     if progress.epoch == 0 {
         progress.epoch = log.now().0.cast_unsigned();
+        // A read-only store may still have values that the owner has removed since the subscription was opened.
+        for log in topic.logs() {
+            topic.refresh(log)?;
+        }
     }
-    Some(TimestampMs(progress.epoch.cast_signed()))
+    Ok(Some(TimestampMs(progress.epoch.cast_signed())))
 }
 
 /// Must follow a read that has found `count` records at these `offsets`, for a subscription that began at `since`.
@@ -43,6 +47,8 @@ pub(super) fn check(
         return Ok(());
     }
     let removed = log.removal_missed_since(since, offsets.start)?;
+    // After the clock was set back, a removal from before that would otherwise fail each new subscription too.
+    let removed = removed.filter(|removed| removed.values_gone_at <= log.now());
     match removed.and_then(|removed| log.missed_tombstones(removed, offsets.start)) {
         Some(error) => Err(error.context("the reader needs a new subscription")),
         None => Ok(()),

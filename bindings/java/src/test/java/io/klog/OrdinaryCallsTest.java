@@ -42,6 +42,28 @@ class OrdinaryCallsTest {
     }
 
     @Test
+    void aCursorFailsOnceAfterItHasMissedATombstone(@TempDir Path dir) throws InterruptedException {
+        byte[] deleted = {'d'};
+        byte[] kept = {'k'};
+        KlogConfig config = KlogConfig.topic().set("cleanup.policy", "compact").set("delete.retention.ms", "2");
+        try (KlogManager manager = KlogManager.open(dir)) {
+            KlogLog log = manager.log(new TopicPartition("t", 0), new KlogLogOptions().create(true).config(config));
+            log.append(deleted, VALUE);
+            Cursor cursor = log.cursor(0);
+            assertEquals(0, cursor.next().offset());
+            log.append(deleted, null);
+            // The first pass removes the value, and the second one its tombstone.
+            for (int pass = 0; pass < 2; pass++) {
+                Thread.sleep(10);
+                log.append(kept, VALUE);
+                log.clean(new CleanOptions().roll(true));
+            }
+            assertThrows(OffsetOutOfRangeException.class, cursor::next);
+            assertEquals(3, cursor.next().offset());
+        }
+    }
+
+    @Test
     void aWarningHasNoControlCharacters() {
         assertEquals("a\\u001b[2J\\u000ab", Loggers.withoutControls("a\033[2J\nb"));
     }

@@ -1,0 +1,162 @@
+//! A cursor without a group ends with the keys of its table, or gets an error. That holds in the owner, in a read-only manager that is
+//! rarely refreshed, and in a copy that is rarely updated.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use klog::unstable::inspect::Selection;
+use klog::{
+    BackupOptions, Cursor, CursorOptions, ErrorKind, FileSystem, Log, Manager, ManagerOptions,
+    Pass, SystemClock, TopicPartition,
+};
+
+use super::tombstones::{KEYS, compact};
+use super::{Machine, below, for_seeds, log, put};
+use crate::crash::{DIR, Random};
+
+const COPY: &str = "/copy";
+
+/// A cursor with the keys that it believes to exist.
+struct Reader {
+    cursor: Cursor,
+    keys: BTreeSet<Vec<u8>>,
+    is_told: bool,
+}
+
+impl Reader {
+    fn new(log: &Arc<Log>) -> Self {
+        Self {
+            cursor: log.cursor(log.start_offset(), CursorOptions::default()),
+            keys: BTreeSet::new(),
+            is_told: false,
+        }
+    }
+
+    /// Reads one record. Returns false at the end.
+    fn step(&mut self) -> bool {
+        let records = match self.cursor.next_records(1) {
+            Ok(records) => records,
+            Err(e) => {
+                assert_eq!(e.kind(), ErrorKind::OffsetOutOfRange, "{e}");
+                self.is_told = true;
+                return true;
+            }
+        };
+        let Some(record) = records.get(0) else {
+            return false;
+        };
+        let key = record.key.unwrap().to_vec();
+        if record.value.is_some() {
+            self.keys.insert(key);
+        } else {
+            self.keys.remove(&key);
+        }
+        true
+    }
+}
+
+fn update_copy(machine: &Machine) {
+    // A copy dates its removals by the real clock, in milliseconds.
+    std::thread::sleep(Duration::from_millis(2));
+    let fs: Arc<dyn FileSystem> = Arc::new(machine.disk.clone());
+    let (config, targets) = (machine.options("").config, [PathBuf::from(COPY)]);
+    let source = Selection::new(vec![DIR.into()], Vec::new());
+    let options = BackupOptions::default();
+    source.copy(&fs, &targets, &config, options).unwrap();
+}
+
+/// Returns how many readers were exact without an error, and how many were told.
+fn run(random: &mut Random) -> (u32, u32) {
+    let machine = Machine::new();
+    let owner = machine.open(KEYS);
+    let source = log(&owner, 0);
+    put(&source, "kept", Some(b"value")).unwrap();
+    update_copy(&machine);
+    let beside = Manager::open(machine.read_only()).unwrap();
+    let of_copy = Manager::open(ManagerOptions {
+        dirs: vec![COPY.into()],
+        clock: Arc::new(SystemClock),
+        ..machine.read_only()
+    })
+    .unwrap();
+    let logs = [&owner, &beside, &of_copy]
+        .map(|manager| manager.log(&TopicPartition::new("t", 0)).unwrap());
+
+    let mut table = BTreeSet::from([b"kept".to_vec()]);
+    let mut readers: Vec<Reader> = Vec::new();
+    for step in 0..150 {
+        machine.clock.advance(1);
+        // Each key is soon left alone, so that a later record does not repair a reader.
+        let key = format!("k{}", step / 15 + below(random, 2));
+        match below(random, 20) {
+            0..=4 => {
+                put(&source, &key, Some(b"value")).unwrap();
+                table.insert(key.into_bytes());
+            }
+            5..=7 => {
+                put(&source, &key, None).unwrap();
+                table.remove(key.as_bytes());
+            }
+            8 if !table.contains(key.as_bytes()) => {
+                owner
+                    .erase_key(&source, key.as_bytes(), Pass::Apply, None)
+                    .unwrap();
+            }
+            9 | 10 => {
+                compact(&owner);
+                machine.clock.advance(*random.pick(&[0, 600, 1001]));
+            }
+            11 if random.one_in(2) => update_copy(&machine),
+            12 => random.pick(&[&beside, &of_copy]).refresh().unwrap(),
+            13..=16 => {
+                let mut reader = Reader::new(random.pick(&logs));
+                (0..below(random, 20)).for_each(|_| _ = reader.step());
+                readers.push(reader);
+            }
+            _ => {
+                for reader in &mut readers {
+                    while random.one_in(3) && reader.step() {}
+                }
+            }
+        }
+    }
+
+    update_copy(&machine);
+    beside.refresh().unwrap();
+    of_copy.refresh().unwrap();
+    let (mut exact, mut told) = (0, 0);
+    for (number, mut reader) in readers.into_iter().enumerate() {
+        while reader.step() {}
+        if reader.is_told {
+            told += 1;
+        } else {
+            assert_eq!(reader.keys, table, "reader {number}");
+            exact += 1;
+        }
+    }
+    // A reader that begins now has nothing to miss, also if the copy is updated again.
+    for log in &logs {
+        let mut reader = Reader::new(log);
+        reader.step();
+        update_copy(&machine);
+        of_copy.refresh().unwrap();
+        while reader.step() {}
+        assert_eq!((reader.is_told, &reader.keys), (false, &table));
+    }
+    (exact, told)
+}
+
+#[test]
+fn a_cursor_without_a_group_has_the_keys_of_its_table_or_is_told() {
+    let (exact, told) = (AtomicU32::new(0), AtomicU32::new(0));
+    for_seeds("has_the_keys_of_its_table", 60, |random| {
+        let counts = run(random);
+        exact.fetch_add(counts.0, Ordering::Relaxed);
+        told.fetch_add(counts.1, Ordering::Relaxed);
+    });
+    let (exact, told) = (exact.into_inner(), told.into_inner());
+    assert!(exact > 0 && told > 0, "{exact} exact, {told} told");
+}
