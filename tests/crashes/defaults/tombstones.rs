@@ -2,7 +2,7 @@
 
 use klog::{
     CleanOptions, ConfigSet, CursorOptions, ErrorKind, Manager, Offset, OffsetReset, Pass, Roll,
-    WriteDurability,
+    TopicPartition, WriteDurability,
 };
 
 use super::{Machine, below, for_seeds, log, offsets, put};
@@ -156,6 +156,45 @@ fn a_cursor_without_a_group_fails_once_only_if_it_may_keep_a_deleted_key() {
         while !cursor.next_records(100).unwrap().is_empty() {}
         assert_eq!(cursor.position(), Offset(6));
     }
+}
+
+#[test]
+fn a_cursor_that_begins_in_an_outdated_read_only_log_fails_once() {
+    let machine = Machine::new();
+    let manager = machine.open(KEYS);
+    let owned = log(&manager, 0);
+    for (key, value) in [
+        ("deleted", Some(&b"v"[..])),
+        ("a", Some(b"v")),
+        ("deleted", None),
+        ("b", Some(b"v")),
+    ] {
+        put(&owned, key, value).unwrap();
+    }
+    owned.roll().unwrap();
+    let beside = Manager::open(machine.read_only()).unwrap();
+    let log = beside.log(&TopicPartition::new("t", 0)).unwrap();
+    // This read keeps the files open. The active segment stays, so that no later read notices a change.
+    assert_eq!(offsets(&log), [0, 1, 2, 3]);
+    let again = CleanOptions {
+        first_dirty: Some(Offset::ZERO),
+        ..CleanOptions::default()
+    };
+    for _ in 0..2 {
+        machine.clock.advance(1001);
+        manager.clean(&owned, &again).unwrap();
+    }
+    assert_eq!(offsets(&owned), [1, 3]);
+
+    let mut cursor = log.cursor(Offset::ZERO, CursorOptions::default());
+    assert_eq!(
+        cursor.next_records(1).unwrap().get(0).unwrap().offset,
+        Offset::ZERO
+    );
+    beside.refresh().unwrap();
+    let error = cursor.next_records(100).map(drop).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::OffsetOutOfRange, "{error}");
+    assert!(!cursor.next_records(100).unwrap().is_empty());
 }
 
 #[test]
