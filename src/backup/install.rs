@@ -26,15 +26,15 @@ use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::writer_history::{self, WriterHistory};
 use crate::format::{epoch_checkpoint, log_properties, manifest, partition_metadata, roll_marker};
 use crate::io::{
-    FileSystem, OpenMode, append_range, exists, has_same_bytes, read_parsed, remove_file_if_exists,
-    replace_file,
+    Clock, FileSystem, OpenMode, SystemClock, append_range, exists, has_same_bytes, read_parsed,
+    remove_file_if_exists, replace_file,
 };
 use crate::log::{
     LogInfo, PropertiesFile, Shutdown, group_files, manifest_file, remove_snapshots, settle_swaps,
     start_marker,
 };
 use crate::segment::{path_of, remove_files};
-use crate::types::Offset;
+use crate::types::{Offset, TimestampMs};
 
 impl Target {
     pub(super) fn install(&mut self, staged: &Staged) -> Result<Copied> {
@@ -74,9 +74,8 @@ impl Target {
         if self.checkpoints.starts.get(partition) > Some(staged.copied.start) {
             remove_snapshots(fs, dir)?;
         }
-        // An interrupted update may have stored a removal of tombstones without applying it.
-        let applied = PropertiesFile::read_removal(fs, dir)?.filter(|_| was_clean);
-        store_identity(fs, staged, applied)?;
+        let held_removal = PropertiesFile::read_removal(fs, dir)?;
+        store_identity(fs, staged, held_removal)?;
         // Records that the source has deleted must not show, but the copy must not be empty until the new ones do.
         // An entry is removed only after the segments whose records it hides.
         let start = staged.copied.start;
@@ -102,9 +101,8 @@ impl Target {
         }
         store_manifest(fs, staged)?;
         change_segments(fs, staged)?;
-        if !staged.is_new && !layout.swapped.is_empty() {
-            // A new removal also concerns the readers that have begun during the change.
-            store_properties(fs, staged, applied)?;
+        if !staged.is_new {
+            store_properties(fs, staged, held_removal, Some(SystemClock.now()))?;
         }
         if !is_start_early {
             store_start(self)?;
@@ -231,7 +229,7 @@ fn remove_foreign(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
 fn store_identity(
     fs: &dyn FileSystem,
     staged: &Staged,
-    applied: Option<RemovedTombstones>,
+    held_removal: Option<RemovedTombstones>,
 ) -> Result<()> {
     let dir = &staged.dir;
     if let Some(id) = staged.state.topic_id {
@@ -241,7 +239,7 @@ fn store_identity(
             &partition_metadata::write(id),
         )?;
     }
-    store_properties(fs, staged, applied)?;
+    store_properties(fs, staged, held_removal, None)?;
     let path = dir.join(writer_history::FILE);
     if staged.state.writers != WriterHistory::default() {
         store(fs, &path, &staged.state.writers.write())?;
@@ -251,11 +249,12 @@ fn store_identity(
     Ok(())
 }
 
-/// Stores `klog.properties`. For `applied`, see [`tombstones::properties_for_copy`].
+/// Stores `klog.properties`. [`tombstones::properties_for_copy`] explains the last two parameters.
 fn store_properties(
     fs: &dyn FileSystem,
     staged: &Staged,
-    applied: Option<RemovedTombstones>,
+    held_removal: Option<RemovedTombstones>,
+    changed_at: Option<TimestampMs>,
 ) -> Result<()> {
     let dir = &staged.dir;
     let Some(file) = &staged.state.properties else {
@@ -270,7 +269,7 @@ fn store_properties(
     let content = if staged.is_new {
         file.content.clone()
     } else {
-        tombstones::properties_for_copy(&file.content, applied)
+        tombstones::properties_for_copy(&file.content, held_removal, changed_at)
     };
     store(fs, &dir.join(log_properties::FILE), &content)?;
     remove_file_if_exists(fs, &provisional).map(drop)

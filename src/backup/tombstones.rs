@@ -4,18 +4,23 @@
 //! it stores the time of that update instead.
 
 use crate::format::log_properties::{self, RemovedTombstones};
-use crate::io::{Clock, SystemClock};
+use crate::types::TimestampMs;
 
-/// Returns the source's `klog.properties` as an existing copy stores it. `applied` is the latest removal whose tombstones and values are
-/// known to be gone from the copy.
-pub(super) fn properties_for_copy(source: &[u8], applied: Option<RemovedTombstones>) -> Vec<u8> {
+/// Returns the source's `klog.properties` as an existing copy stores it. `held` is the copy's removal from before the update.
+/// `changed_at` is the time at which the update had changed the segments, or `None` before that.
+pub(super) fn properties_for_copy(
+    source: &[u8],
+    held: Option<RemovedTombstones>,
+    changed_at: Option<TimestampMs>,
+) -> Vec<u8> {
     let mut properties = log_properties::parse(source).unwrap_or_default();
     let Some(removed) = &mut properties.removed_tombstones else {
         return source.to_vec();
     };
-    removed.values_gone_at = match applied {
-        Some(applied) if applied.time == removed.time => applied.values_gone_at,
-        _ => SystemClock.now(),
-    };
+    // If the source still has the values, the copy gets them too.
+    if removed.values_gone_at.is_some() {
+        let same = held.filter(|held| held.time == removed.time);
+        removed.values_gone_at = same.and_then(|held| held.values_gone_at).or(changed_at);
+    }
     log_properties::write(&properties)
 }

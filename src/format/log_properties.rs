@@ -48,8 +48,9 @@ pub(crate) struct RemovedTombstones {
     pub(crate) last_offset: Offset,
     /// Commits up to this time preceded the removal. It rises with each removal, whatever the clock does.
     pub(crate) time: TimestampMs,
-    /// The values that the tombstones had deleted were gone by this time, so only a reader that began earlier can have one.
-    pub(crate) values_gone_at: TimestampMs,
+    /// The values that the tombstones had deleted were gone by this time, so only a reader that began earlier can have one. `None`
+    /// while they may still be readable, because an erasure or the update of a copy removes them together with their tombstones.
+    pub(crate) values_gone_at: Option<TimestampMs>,
 }
 
 impl RemovedTombstones {
@@ -60,11 +61,14 @@ impl RemovedTombstones {
 
     fn parse(text: &str) -> Option<Self> {
         let (last_offset, times) = text.split_once('@')?;
-        let (time, values_gone_at) = times.split_once(',')?;
+        let (time, values_gone_at) = match times.split_once(',') {
+            Some((time, earlier)) => (time, Some(TimestampMs(earlier.parse().ok()?))),
+            None => (times, None),
+        };
         Some(Self {
             last_offset: Offset(last_offset.parse().ok()?),
             time: TimestampMs(time.parse().ok()?),
-            values_gone_at: TimestampMs(values_gone_at.parse().ok()?),
+            values_gone_at,
         })
     }
 }
@@ -80,10 +84,14 @@ pub(crate) fn write(properties: &LogProperties) -> Vec<u8> {
         lines.push("high.watermark=manual".to_owned());
     }
     if let Some(removed) = properties.removed_tombstones {
-        lines.push(format!(
-            "tombstones.removed={}@{},{}",
-            removed.last_offset, removed.time.0, removed.values_gone_at.0
-        ));
+        let line = format!(
+            "tombstones.removed={}@{}",
+            removed.last_offset, removed.time.0
+        );
+        lines.push(match removed.values_gone_at {
+            Some(earlier) => format!("{line},{}", earlier.0),
+            None => line,
+        });
     }
     if let Some(StoredTopic {
         id,

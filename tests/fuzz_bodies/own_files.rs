@@ -155,6 +155,7 @@ pub(super) fn properties_seeds() -> Vec<Vec<u8>> {
         seed(PROVISIONAL, "", &[&PROPERTIES[..90]]),
         seed(SEAL, "g", &[head(PROPERTIES, "RvyQ\n").as_bytes()]),
         seed(SEAL, "", &[b"version=2\n"]),
+        seed(SEAL, "", &[body, b"tombstones.removed=3@17\n"]),
         seed(SEAL, "", &[body, b"tombstones.removed=3@17,12\nmanager.klog.on.full=refuse\n"]),
         seed(
             SEAL,

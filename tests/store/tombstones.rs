@@ -244,3 +244,17 @@ fn a_subscription_without_a_group_fails_only_if_it_lags() {
         assert_eq!(drain(&late).len(), 1);
     }
 }
+
+#[test]
+fn a_subscription_without_a_group_is_judged_rightly_after_the_clock_was_set_back() {
+    let sim = Sim::new();
+    let owner = with_missed_tombstones(&sim);
+    sim.clock.advance(-100 * DAY_MS);
+    let topic = owner.store().named("t");
+    put(&topic, b'a', Some("2"));
+    let slow = reader(&topic, |_| ());
+    assert!(!drain(&slow).is_empty());
+    put(&topic, b'a', None);
+    expire_tombstones(&sim, &owner);
+    assert_told(&slow);
+}

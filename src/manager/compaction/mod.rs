@@ -16,6 +16,7 @@ mod for_space;
 mod gauges;
 mod quiet;
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -278,11 +279,17 @@ impl Compaction {
         log.check_open()?;
         Self::take_headroom(log, &work, None)?;
         dir.health().journal().erase(self.context.fs())?;
-        // The erased values are readable until their tombstone goes.
-        let before_removal = |offset| self.note_removed_tombstones(log, offset, 0);
+        let last_tombstone = Cell::new(None);
+        let before_removal = |offset| {
+            last_tombstone.set(Some(offset));
+            self.note_removed_tombstones(log, offset, None)
+        };
         let erased = eraser
             .erase(&before_removal)
             .map_err(|e| dir.record_error(e))?;
+        if let Some(offset) = last_tombstone.get() {
+            self.note_removed_tombstones(log, offset, Some(0))?;
+        }
         let active_base = log.ends().0.segment_base;
         let is_queue = log.config().rules.deletes_when_consumed;
         if is_queue && erased.records > 0 && self.dirs.cleaner_offset(log)? < Some(active_base) {
@@ -364,20 +371,20 @@ impl Compaction {
     }
 
     /// Durably records that tombstones up to `last_offset` are about to be removed, so that a reader that has not read them notices.
-    /// The values that they deleted have been gone for at least `values_gone_ms`.
+    /// The values that they deleted have been gone for at least `values_gone_ms`. With `None` they are still there.
     fn note_removed_tombstones(
         &self,
         log: &Log,
         last_offset: Offset,
-        values_gone_ms: i64,
+        values_gone_ms: Option<i64>,
     ) -> Result<()> {
-        if !log.reports_removed_tombstones() || !log.config().cleanup_policy.compact {
+        if !log.reports_removed_tombstones() {
             return Ok(());
         }
         let removed = RemovedTombstones {
             last_offset,
             time: self.groups.removal_time(log),
-            values_gone_at: TimestampMs(log.now().0.saturating_sub(values_gone_ms)),
+            values_gone_at: values_gone_ms.map(|ms| TimestampMs(log.now().0.saturating_sub(ms))),
         };
         self.topics.note_removed_tombstones(log, removed)
     }
@@ -429,7 +436,7 @@ impl Compaction {
         let cleanable = examined.cleanable;
         // A tombstone stays for `delete.retention.ms` from the start of the pass that removes its value. That pass takes some time itself,
         // so only half of the period is certain.
-        let values_gone_ms = log.config().delete_retention_ms / 2;
+        let values_gone_ms = Some(log.config().delete_retention_ms / 2);
         let before_removal = |offset| self.note_removed_tombstones(log, offset, values_gone_ms);
         let outcome =
             pass::clean_and_release(log, examined, &pass_options, surroundings, &before_removal);

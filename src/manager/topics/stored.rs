@@ -20,7 +20,7 @@ use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::io::FileSystem;
 use crate::log::PropertiesFile;
-use crate::types::TopicPartition;
+use crate::types::{TimestampMs, TopicPartition};
 
 /// The random id of the log in `partition_dir`, or `None` if klog did not create the log.
 pub fn stored_log_id(fs: &dyn FileSystem, partition_dir: &Path) -> Result<Option<Uuid>> {
@@ -355,11 +355,18 @@ impl StoredTopics {
     ) -> Option<RemovedTombstones> {
         let topic = self.get_mut(&partition.topic)?;
         let member = topic.members.get_mut(&partition.partition)?;
-        // No value may move backwards, and the time must be later than that of the earlier removal.
+        // No value may move backwards, and the times must be later than those of the earlier removal.
         if let Some(earlier) = member.removed_tombstones {
             removed.last_offset = removed.last_offset.max(earlier.last_offset);
             removed.time = removed.time.max(earlier.first_later_time());
-            removed.values_gone_at = removed.values_gone_at.max(earlier.values_gone_at);
+            if let Some(gone_at) = &mut removed.values_gone_at {
+                let earliest = match earlier.values_gone_at {
+                    Some(time) => TimestampMs(time.0.saturating_add(1)),
+                    // The values of an erasure were readable until now.
+                    None => removed.time,
+                };
+                *gone_at = earliest.max(*gone_at);
+            }
         }
         member.removed_tombstones = Some(removed);
         if matches!(member.file, FileState::Holds(_)) {

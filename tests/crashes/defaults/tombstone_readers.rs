@@ -68,6 +68,15 @@ fn update_copy(machine: &Machine) {
     source.copy(&fs, &targets, &config, options).unwrap();
 }
 
+fn open_copy(machine: &Machine) -> Manager {
+    let options = ManagerOptions {
+        dirs: vec![COPY.into()],
+        clock: Arc::new(SystemClock),
+        ..machine.read_only()
+    };
+    Manager::open(options).unwrap()
+}
+
 /// Returns how many readers were exact without an error, and how many were told.
 fn run(random: &mut Random) -> (u32, u32) {
     let machine = Machine::new();
@@ -76,12 +85,7 @@ fn run(random: &mut Random) -> (u32, u32) {
     put(&source, "kept", Some(b"value")).unwrap();
     update_copy(&machine);
     let beside = Manager::open(machine.read_only()).unwrap();
-    let of_copy = Manager::open(ManagerOptions {
-        dirs: vec![COPY.into()],
-        clock: Arc::new(SystemClock),
-        ..machine.read_only()
-    })
-    .unwrap();
+    let of_copy = open_copy(&machine);
     let logs = [&owner, &beside, &of_copy]
         .map(|manager| manager.log(&TopicPartition::new("t", 0)).unwrap());
 
@@ -159,4 +163,78 @@ fn a_cursor_without_a_group_has_the_keys_of_its_table_or_is_told() {
     });
     let (exact, told) = (exact.into_inner(), told.into_inner());
     assert!(exact > 0 && told > 0, "{exact} exact, {told} told");
+}
+
+/// A closed table with a deleted key, and its copy.
+fn table_with_copy() -> Machine {
+    let machine = Machine::new();
+    let owner = machine.open(KEYS);
+    let source = log(&owner, 0);
+    for (key, value) in [
+        ("erased", Some(&b"v"[..])),
+        ("a", Some(b"v")),
+        ("erased", None),
+        ("b", Some(b"v")),
+    ] {
+        put(&source, key, value).unwrap();
+    }
+    source.roll().unwrap();
+    owner.close().unwrap();
+    update_copy(&machine);
+    machine
+}
+
+fn erase(machine: &Machine) {
+    machine.clock.advance(1);
+    let owner = machine.open("");
+    owner
+        .erase_key(&log(&owner, 0), b"erased", Pass::Apply, None)
+        .unwrap();
+    owner.close().unwrap();
+}
+
+/// Reads one record, runs `change`, and reads the rest. Returns whether the reader was told.
+fn read_around(manager: &Manager, change: impl FnOnce()) -> bool {
+    let mut reader = Reader::new(&manager.log(&TopicPartition::new("t", 0)).unwrap());
+    reader.step();
+    change();
+    manager.refresh().unwrap();
+    while reader.step() {}
+    assert!(reader.is_told || !reader.keys.contains(&b"erased"[..]));
+    reader.is_told
+}
+
+/// The machine after a kill at each moment of `work`, a little later.
+fn kills_during(machine: &Machine, work: impl FnOnce()) -> Vec<Machine> {
+    let moments = machine.moments(work).into_iter();
+    moments
+        .map(|moment| Machine::at(moment.disk.after_kill(), moment.now() + 10))
+        .collect()
+}
+
+#[test]
+fn a_cursor_that_begins_during_an_erasure_does_not_keep_the_key() {
+    let machine = table_with_copy();
+    let mut told = 0;
+    for killed in kills_during(&machine, || erase(&machine)) {
+        // The copy gets the unfinished erasure.
+        update_copy(&killed);
+        let beside = Manager::open(killed.read_only()).unwrap();
+        told += usize::from(read_around(&open_copy(&killed), || {
+            read_around(&beside, || erase(&killed));
+            update_copy(&killed);
+        }));
+    }
+    assert!(told > 0);
+}
+
+#[test]
+fn a_cursor_that_begins_during_the_update_of_a_copy_does_not_keep_the_key() {
+    let machine = table_with_copy();
+    erase(&machine);
+    let mut told = 0;
+    for killed in kills_during(&machine, || update_copy(&machine)) {
+        told += usize::from(read_around(&open_copy(&killed), || update_copy(&killed)));
+    }
+    assert!(told > 0);
 }

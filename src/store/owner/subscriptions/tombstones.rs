@@ -25,11 +25,16 @@ pub(super) fn start_time(
         return Ok(None);
     }
     if progress.epoch == 0 {
-        progress.epoch = log.now().0.cast_unsigned();
-        // A read-only store may still have values that the owner has removed since the subscription was opened.
+        let mut start = log.now();
         for log in topic.logs() {
+            // The subscription begins after the known removals, also if the clock has been set back.
+            if let Some(removed) = log.read_removed_tombstones()? {
+                start = start.max(removed.values_gone_at.unwrap_or(start));
+            }
+            // A read-only store may still have values that the owner has removed since the subscription was opened.
             topic.refresh(log)?;
         }
+        progress.epoch = start.0.cast_unsigned();
     }
     Ok(Some(TimestampMs(progress.epoch.cast_signed())))
 }
@@ -47,8 +52,9 @@ pub(super) fn check(
         return Ok(());
     }
     let removed = log.removal_missed_since(since, offsets.start)?;
-    // After the clock was set back, a removal from before that would otherwise fail each new subscription too.
-    let removed = removed.filter(|removed| removed.values_gone_at <= log.now());
+    // An erasure that a crash has left unfinished must not fail every later subscription.
+    let removed =
+        removed.filter(|removed| removed.values_gone_at.is_some() || since <= removed.time);
     match removed.and_then(|removed| log.missed_tombstones(removed, offsets.start)) {
         Some(error) => Err(error.context("the reader needs a new subscription")),
         None => Ok(()),
