@@ -18,8 +18,10 @@ pub(super) fn properties_for_copy(
         return source.to_vec();
     };
     // If the source still has the values, the copy gets them too.
-    if removed.values_gone_at.is_some() {
+    if let Some(gone_from_source) = removed.values_gone_at {
         let same = held.filter(|held| held.time == removed.time);
+        // The source's clock may be ahead.
+        let changed_at = changed_at.map(|time| time.max(gone_from_source));
         removed.values_gone_at = same.and_then(|held| held.values_gone_at).or(changed_at);
     }
     log_properties::write(&properties)

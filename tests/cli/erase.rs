@@ -183,3 +183,18 @@ fn a_backup_can_be_updated_after_an_erasure_in_it() {
          klog copy data backup; cmp <(klog cat data users) <(klog cat backup users)",
     );
 }
+
+#[test]
+fn a_removed_tombstone_is_dated_after_its_value_was_gone() {
+    let shell = Shell::on("klog-0.1.0");
+    let times = shell.run(
+        "{ echo '{\"key\":\"me\",\"value\":\"v\"}'; seq -f '{\"key\":\"%g\",\"value\":\"v\"}' 100000
+           echo '{\"key\":\"me\",\"value\":null}'; } |
+             klog append app t-0 --create --format json --config t:cleanup.policy=compact > /dev/null
+         klog erase app t --key me --apply > /dev/null
+         stat --format %.3Z app/t-0/00000000000000000000.log | tr -d .
+         sed -n 's/^tombstones.removed=100001@.*,//p' app/t-0/klog.properties",
+    );
+    let times: Vec<i64> = times.lines().map(|line| line.parse().unwrap()).collect();
+    assert!(times[0] <= times[1], "{times:?}");
+}

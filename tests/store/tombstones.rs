@@ -1,11 +1,14 @@
 //! One subscription of a group fails if compaction has removed a tombstone of a table that the group has not read.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use klog::ErrorKind;
 use klog::TopicKind::Table;
-use klog::store::{Message, Position, SimProcess, Subscription, Topic};
+use klog::store::{Message, Position, SimProcess, StoreOptions, Subscription, Topic};
 use klog::unstable::admin;
+use klog::unstable::inspect::Selection;
+use klog::unstable::io::sim::{Fault, OpKind};
+use klog::{BackupOptions, ConfigSet, ErrorKind, FileSystem};
 
 use crate::setup::*;
 use crate::support::random::Random;
@@ -257,4 +260,49 @@ fn a_subscription_without_a_group_is_judged_rightly_after_the_clock_was_set_back
     put(&topic, b'a', None);
     expire_tombstones(&sim, &owner);
     assert_told(&slow);
+}
+
+#[test]
+fn a_subscription_to_a_copy_fails_while_an_update_removes_a_tombstone() {
+    let sim = Sim::new();
+    let update_copy = || {
+        let fs: Arc<dyn FileSystem> = Arc::new(sim.fs.clone());
+        let config = ConfigSet::broker().resolve().unwrap();
+        let source = Selection::new(vec![sim.dir.clone().into()], Vec::new());
+        source.copy(&fs, &["/copy".into()], &config, BackupOptions::default())
+    };
+    let owner = start(&sim);
+    let topic = owner.store().topic("t", Table).unwrap();
+    put(&topic, b'a', Some("1"));
+    update_copy().unwrap();
+    put(&topic, b'a', None);
+    expire_tombstones(&sim, &owner);
+    sim.clock.advance(DAY_MS);
+
+    let copy = Sim::on(sim.fs.clone(), "/copy", sim.now());
+    let viewer = copy.start_with(with(|options: &mut StoreOptions| options.read_only = true));
+    let slow = reader(&viewer.store().named("t"), |_| ());
+    assert_eq!(drain(&slow).len(), 1);
+    // The update stops after it has replaced the segments.
+    sim.fs.inject(Fault {
+        skip: 1,
+        ..Fault::once(OpKind::Rename, "/copy/t-0/klog.properties", libc::EIO)
+    });
+    drop(update_copy());
+    fails(
+        slow.receive(NOW),
+        ErrorKind::OffsetOutOfRange,
+        "after `klog erase` or `klog copy` has completed",
+    );
+
+    update_copy().unwrap();
+    let rebuilt = read(&viewer.store().named("t"));
+    assert_eq!(
+        rebuilt
+            .iter()
+            .filter(|record| record.key.as_deref() == Some(b"a"))
+            .count(),
+        0
+    );
+    assert!(!rebuilt.is_empty());
 }

@@ -127,7 +127,10 @@ impl Cursor {
             } => {
                 if watch.counters != counters {
                     let latest = log.read_removed_tombstones()?;
-                    if latest != *known {
+                    // The group may have read a value since it learnt of an unfinished removal.
+                    if latest != *known
+                        || latest.is_some_and(|latest| latest.values_gone_at.is_none())
+                    {
                         *unchecked = latest;
                     }
                     *known = latest;

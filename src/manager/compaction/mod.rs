@@ -16,7 +16,6 @@ mod for_space;
 mod gauges;
 mod quiet;
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -279,16 +278,15 @@ impl Compaction {
         log.check_open()?;
         Self::take_headroom(log, &work, None)?;
         dir.health().journal().erase(self.context.fs())?;
-        let last_tombstone = Cell::new(None);
-        let before_removal = |offset| {
-            last_tombstone.set(Some(offset));
-            self.note_removed_tombstones(log, offset, None)
-        };
+        let before_removal = |offset| self.note_removed_tombstones(log, offset, None);
         let erased = eraser
             .erase(&before_removal)
             .map_err(|e| dir.record_error(e))?;
-        if let Some(offset) = last_tombstone.get() {
-            self.note_removed_tombstones(log, offset, Some(0))?;
+        // This also completes the removal of an interrupted erasure.
+        if let Some(removed) = log.read_removed_tombstones()?
+            && removed.values_gone_at.is_none()
+        {
+            self.note_removed_tombstones(log, removed.last_offset, Some(0))?;
         }
         let active_base = log.ends().0.segment_base;
         let is_queue = log.config().rules.deletes_when_consumed;
@@ -378,7 +376,7 @@ impl Compaction {
         last_offset: Offset,
         values_gone_ms: Option<i64>,
     ) -> Result<()> {
-        if !log.reports_removed_tombstones() {
+        if !log.reports_removed_tombstones() || !log.config().cleanup_policy.compact {
             return Ok(());
         }
         let removed = RemovedTombstones {

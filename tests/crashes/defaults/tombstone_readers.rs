@@ -10,7 +10,7 @@ use std::time::Duration;
 use klog::unstable::inspect::Selection;
 use klog::{
     BackupOptions, Cursor, CursorOptions, ErrorKind, FileSystem, Log, Manager, ManagerOptions,
-    Pass, SystemClock, TopicPartition,
+    OffsetReset, Pass, SystemClock, TopicPartition,
 };
 
 use super::tombstones::{KEYS, compact};
@@ -235,6 +235,34 @@ fn a_cursor_that_begins_during_the_update_of_a_copy_does_not_keep_the_key() {
     let mut told = 0;
     for killed in kills_during(&machine, || update_copy(&machine)) {
         told += usize::from(read_around(&open_copy(&killed), || update_copy(&killed)));
+    }
+    assert!(told > 0);
+}
+
+#[test]
+fn a_group_that_begins_during_an_erasure_does_not_keep_the_key() {
+    let machine = table_with_copy();
+    let mut told = 0;
+    for killed in kills_during(&machine, || erase(&machine)) {
+        let owner = killed.open("");
+        let log = log(&owner, 0);
+        let options = CursorOptions::default();
+        let mut reader = Reader::new(&log);
+        reader.cursor = owner
+            .resume(&log, "g", OffsetReset::Earliest, options)
+            .unwrap();
+        reader.step();
+        owner.erase_key(&log, b"erased", Pass::Apply, None).unwrap();
+        while reader.step() {}
+        assert!(reader.is_told || !reader.keys.contains(&b"erased"[..]));
+        told += usize::from(reader.is_told);
+        // The repeated erasure has completed the removal, so a later reader is not told of it.
+        killed.clock.advance(1);
+        let is_told = read_around(&owner, || {
+            put(&log, "a", Some(b"later")).unwrap();
+            compact(&owner);
+        });
+        assert!(!is_told);
     }
     assert!(told > 0);
 }

@@ -27,7 +27,8 @@ pub(crate) struct Invocation<'a> {
     /// The logs that may lose records, sorted. Recovery leaves any other log unchanged if it is corrupt.
     pub(crate) scope: Vec<TopicPartition>,
     pub(crate) config: Arc<Resolved>,
-    now_ms: Option<i64>,
+    /// The time by which retention and compaction judge all logs. Without it the clock runs.
+    fixed_time: Option<TimestampMs>,
     pub(crate) dry_run: bool,
     /// Whether a store makes the changes, so that the manager is only a preview.
     pub(crate) is_through_store: bool,
@@ -75,7 +76,7 @@ impl<'a> Invocation<'a> {
             selection,
             scope,
             config,
-            now_ms,
+            fixed_time: Some(now_ms.map_or_else(|| SystemClock.now(), TimestampMs)),
             dry_run,
             is_through_store: false,
         })
@@ -98,7 +99,7 @@ impl<'a> Invocation<'a> {
             selection: Selection::new(args.dirs(), scope.clone()),
             scope,
             config,
-            now_ms: None,
+            fixed_time: None,
             dry_run,
             is_through_store: false,
         })
@@ -135,7 +136,11 @@ impl<'a> Invocation<'a> {
         topics: Topics,
         work: impl FnOnce(&Manager, &mut Vec<String>) -> Result<T>,
     ) -> Result<(T, ExitCode)> {
-        let now = self.now_ms.map_or_else(|| SystemClock.now(), TimestampMs);
+        let clock: Arc<dyn Clock> = match self.fixed_time {
+            Some(time) => Arc::new(ManualClock::new(time)),
+            None => Arc::new(SystemClock),
+        };
+        let now = clock.now();
         let mut notes = Vec::new();
         // It outlives the manager, because closing can raise warnings too.
         let mut warnings = None;
@@ -160,7 +165,7 @@ impl<'a> Invocation<'a> {
             progress::show(activity, || -> Result<_> {
                 let manager = Manager::open_for(
                     ManagerOptions {
-                        clock: Arc::new(ManualClock::new(now)),
+                        clock,
                         ..memory::manager_options(dir, Arc::clone(&self.config))
                     },
                     &self.scope,

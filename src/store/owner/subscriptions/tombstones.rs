@@ -29,7 +29,7 @@ pub(super) fn start_time(
         for log in topic.logs() {
             // The subscription begins after the known removals, also if the clock has been set back.
             if let Some(removed) = log.read_removed_tombstones()? {
-                start = start.max(removed.values_gone_at.unwrap_or(start));
+                start = start.max(removed.values_gone_at.unwrap_or(removed.first_later_time()));
             }
             // A read-only store may still have values that the owner has removed since the subscription was opened.
             topic.refresh(log)?;
@@ -52,11 +52,22 @@ pub(super) fn check(
         return Ok(());
     }
     let removed = log.removal_missed_since(since, offsets.start)?;
-    // An erasure that a crash has left unfinished must not fail every later subscription.
-    let removed =
-        removed.filter(|removed| removed.values_gone_at.is_some() || since <= removed.time);
-    match removed.and_then(|removed| log.missed_tombstones(removed, offsets.start)) {
-        Some(error) => Err(error.context("the reader needs a new subscription")),
-        None => Ok(()),
+    let Some(removed) = removed else {
+        return Ok(());
+    };
+    let is_unfinished = removed.values_gone_at.is_none();
+    // Nothing erases or updates a store that has an owner. So the owner has inherited this removal from a crash, and it concerns only
+    // the subscriptions from before that.
+    if is_unfinished && !log.has_read_only_manager() && since > removed.time {
+        return Ok(());
     }
+    let Some(error) = log.missed_tombstones(removed, offsets.start) else {
+        return Ok(());
+    };
+    if is_unfinished && log.has_read_only_manager() {
+        return Err(error.context(
+            "the reader needs a new subscription, after `klog erase` or `klog copy` has completed",
+        ));
+    }
+    Err(error.context("the reader needs a new subscription"))
 }
