@@ -59,6 +59,11 @@ impl RemovedTombstones {
         TimestampMs(self.time.0.saturating_add(1))
     }
 
+    /// Whether the deleted values may still have been readable at `time`.
+    pub(crate) fn had_values_at(self, time: TimestampMs) -> bool {
+        self.values_gone_at.is_none_or(|gone_at| time < gone_at)
+    }
+
     fn parse(text: &str) -> Option<Self> {
         let (last_offset, times) = text.split_once('@')?;
         let (time, values_gone_at) = match times.split_once(',') {

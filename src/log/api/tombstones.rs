@@ -126,10 +126,7 @@ impl Log {
             return Ok(None);
         }
         let latest = self.read_removed_tombstones()?;
-        Ok(latest.filter(|latest| {
-            let began_early = latest.values_gone_at.is_none_or(|gone_at| since < gone_at);
-            began_early && position <= latest.last_offset
-        }))
+        Ok(latest.filter(|latest| latest.had_values_at(since) && position <= latest.last_offset))
     }
 
     /// The error for a reader at `position`, if it may have missed one of the `removed` tombstones.

@@ -53,6 +53,10 @@ impl Cursor {
         }
         let counters = self.counters();
         let known = self.log.read_removed_tombstones()?;
+        // The group knows of this removal from now on, so it must not read the values from an outdated read-only log.
+        if known.is_some_and(|known| known.had_values_at(self.log.current_at())) {
+            self.log.catch_up_with_owner()?;
+        }
         self.log.note_checked_tombstones(group, known);
         let reader = Reader::Group {
             name: group.to_owned(),

@@ -14,7 +14,7 @@ use klog::{
 };
 
 use super::tombstones::{KEYS, compact};
-use super::{Machine, below, for_seeds, log, put};
+use super::{Machine, below, for_seeds, log, offsets, put};
 use crate::crash::{DIR, Random};
 
 const COPY: &str = "/copy";
@@ -265,4 +265,18 @@ fn a_group_that_begins_during_an_erasure_does_not_keep_the_key() {
         assert!(!is_told);
     }
     assert!(told > 0);
+}
+
+#[test]
+fn a_group_that_begins_in_an_outdated_read_only_log_gets_no_erased_value() {
+    let machine = table_with_copy();
+    let beside = Manager::open(machine.read_only()).unwrap();
+    let log = beside.log(&TopicPartition::new("t", 0)).unwrap();
+    // This read keeps the files open.
+    assert_eq!(offsets(&log), [0, 1, 2, 3]);
+    erase(&machine);
+    let mut cursor = beside
+        .resume(&log, "g", OffsetReset::Earliest, CursorOptions::default())
+        .unwrap();
+    assert_eq!(cursor.next_records(1).unwrap().get(0).unwrap().offset.0, 1);
 }
