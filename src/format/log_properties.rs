@@ -59,6 +59,11 @@ impl RemovedTombstones {
         TimestampMs(self.time.0.saturating_add(1))
     }
 
+    /// Whether the erasure or update that removes the tombstones is still running, or was interrupted.
+    pub(crate) fn is_unfinished(self) -> bool {
+        self.values_gone_at.is_none()
+    }
+
     /// Whether the deleted values may still have been readable at `time`.
     pub(crate) fn had_values_at(self, time: TimestampMs) -> bool {
         self.values_gone_at.is_none_or(|gone_at| time < gone_at)

@@ -132,9 +132,7 @@ impl Cursor {
                 if watch.counters != counters {
                     let latest = log.read_removed_tombstones()?;
                     // The group may have read a value since it learnt of an unfinished removal.
-                    if latest != *known
-                        || latest.is_some_and(|latest| latest.values_gone_at.is_none())
-                    {
+                    if latest != *known || latest.is_some_and(RemovedTombstones::is_unfinished) {
                         *unchecked = latest;
                     }
                     *known = latest;

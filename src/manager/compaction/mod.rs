@@ -284,7 +284,7 @@ impl Compaction {
             .map_err(|e| dir.record_error(e))?;
         // This also completes the removal of an interrupted erasure.
         if let Some(removed) = log.read_removed_tombstones()?
-            && removed.values_gone_at.is_none()
+            && removed.is_unfinished()
         {
             self.note_removed_tombstones(log, removed.last_offset, Some(0))?;
         }

@@ -55,16 +55,15 @@ pub(super) fn check(
     let Some(removed) = removed else {
         return Ok(());
     };
-    let is_unfinished = removed.values_gone_at.is_none();
     // Nothing erases or updates a store that has an owner. So the owner has inherited this removal from a crash, and it concerns only
     // the subscriptions from before that.
-    if is_unfinished && !log.has_read_only_manager() && since > removed.time {
+    if removed.is_unfinished() && !log.has_read_only_manager() && since > removed.time {
         return Ok(());
     }
     let Some(error) = log.missed_tombstones(removed, offsets.start) else {
         return Ok(());
     };
-    if is_unfinished && log.has_read_only_manager() {
+    if removed.is_unfinished() && log.has_read_only_manager() {
         return Err(error.context(
             "the reader needs a new subscription, after `klog erase` or `klog copy` has completed",
         ));
