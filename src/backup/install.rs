@@ -181,7 +181,7 @@ impl Target {
         }
         create_marker(fs, dir)?;
         if self.takes_groups {
-            group_files::store_all(fs, dir, &fs.list(dir)?, &staged.state.commits)?;
+            group_files::store_all(fs, dir, &staged.state.commits, self.removed_groups)?;
         }
         fs.sync_dir(dir)?;
         Ok(info)

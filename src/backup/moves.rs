@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use super::{Copied, Run};
+use super::{Copied, Run, own_groups};
 use crate::error::Result;
 use crate::format::checkpoint::Offsets;
 use crate::format::meta_properties;
@@ -56,8 +56,11 @@ impl Run<'_> {
         }
         // The new copy must be complete on the disk first.
         self.targets[home].checkpoints.flush()?;
+        let new_dir = self.targets[home].dir_of(partition);
         for (index, target) in self.targets.iter_mut().enumerate() {
             if index != home && target.holds(partition) {
+                let old_dir = target.dir_of(partition);
+                let _commits_wait = own_groups::move_files(&*target.fs, &old_dir, &new_dir)?;
                 target.begin_removal(std::slice::from_ref(partition))?;
                 target.remove(partition)?;
             }

@@ -18,6 +18,7 @@ use crate::io::{
     replace_file,
 };
 use crate::log::Finding;
+use crate::log::group_files::Remove;
 use crate::log::verdict::Policy;
 use crate::manager::{read_incomplete, remove_tree};
 use crate::types::TopicPartition;
@@ -37,6 +38,8 @@ pub(super) struct Target {
     pub(super) is_history: bool,
     /// Whether it gets the consumer groups of its source. The targets of one copy agree in this.
     pub(super) takes_groups: bool,
+    /// Which groups it loses if its source does not have them (`own_groups.rs`).
+    pub(super) removed_groups: Remove,
     logs: BTreeSet<TopicPartition>,
     /// The entries that are not shut down cleanly.
     unclean: BTreeSet<PathBuf>,
@@ -101,6 +104,11 @@ impl Target {
             inherited_losses: BTreeMap::new(),
             is_history,
             takes_groups: true,
+            removed_groups: if overwrite {
+                Remove::All
+            } else {
+                Remove::Copied
+            },
             fs,
             path: path.to_path_buf(),
             logs,

@@ -18,6 +18,8 @@ pub(crate) const FILE_BYTES: usize = 2 * SLOT_BYTES;
 /// The longest escaped group name. It leaves space for the suffix of a temporary copy.
 pub(crate) const NAME_BYTES_MAX: usize =
     MAX_NAME_BYTES - PREFIX.len() - SUFFIX.len() - ".tmp".len();
+/// The sequence number of a consumer's first commit. It is even, so that commit is in the first slot.
+pub(crate) const FIRST_SEQUENCE: u64 = 2;
 
 const SLOT_BYTES: usize = 512;
 const PREFIX: &str = "klog.";
@@ -82,9 +84,20 @@ impl Slot {
         bytes
     }
 
-    /// A whole file with this commit.
+    /// A whole file with a copy of this commit.
     pub(crate) fn write_file(&self) -> Vec<u8> {
         self.write().repeat(2)
+    }
+
+    /// A whole file with a consumer's first commit. Its slots have different sequence numbers, so it is not taken for a copy.
+    pub(crate) fn write_first(&self) -> Vec<u8> {
+        let numbered = |sequence| Self {
+            sequence,
+            ..self.clone()
+        };
+        [FIRST_SEQUENCE, FIRST_SEQUENCE - 1]
+            .map(|sequence| numbered(sequence).write())
+            .concat()
     }
 
     fn parse(bytes: &[u8]) -> Result<Option<Self>> {
@@ -115,6 +128,19 @@ pub(crate) struct Content {
     pub(crate) latest: Option<Slot>,
     /// Whether a slot is torn or corrupt. It may have held a later commit.
     pub(crate) has_corruption: bool,
+    /// Whether a backup, a restore or a move has written the commit. Only those leave two slots with the same sequence number.
+    pub(crate) is_copied: bool,
+}
+
+impl Content {
+    /// What a file holds after a backup, a restore or a move has written it.
+    pub(crate) fn copy_of(latest: Option<Slot>) -> Self {
+        Self {
+            is_copied: latest.is_some(),
+            has_corruption: false,
+            latest,
+        }
+    }
 }
 
 /// Decodes a file. Fails with UNSUPPORTED if a later release wrote it.
@@ -124,7 +150,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Content> {
     for slot in bytes.chunks(SLOT_BYTES).take(2).map(Slot::parse) {
         match slot {
             Ok(slot) if sequence(&slot) > sequence(&content.latest) => content.latest = slot,
-            Ok(_) => {}
+            Ok(slot) => content.is_copied = slot.is_some() && slot == content.latest,
             Err(e) if e.kind() == ErrorKind::Unsupported => return Err(e),
             Err(_) => content.has_corruption = true,
         }
@@ -146,6 +172,16 @@ mod tests {
         let later = checksum_line::append(&HEAD.replace('1', "2"));
         assert_eq!(parse(&later).unwrap_err().kind(), ErrorKind::Unsupported);
         assert_eq!(parse(&[0; FILE_BYTES]).unwrap(), Content::default());
+    }
+
+    #[test]
+    fn only_a_copy_has_two_equal_slots() {
+        let stored = parse(STORED).unwrap();
+        let slot = stored.latest.clone().unwrap();
+        assert!(parse(&slot.write_file()).unwrap().is_copied);
+        let first = parse(&slot.write_first()).unwrap();
+        assert!(!stored.is_copied && !first.is_copied);
+        assert_eq!(first.latest.unwrap().sequence, FIRST_SEQUENCE);
     }
 
     #[test]

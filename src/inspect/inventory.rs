@@ -26,6 +26,7 @@ use crate::format::{
     partition_metadata, store_file, writer_history,
 };
 use crate::io::{EntryKind, FileSystem, OpenMode, exists, read_parsed};
+use crate::log::group_files;
 use crate::segment::{BatchReader, Consumer};
 use crate::types::{Offset, TopicPartition, to_usize};
 
@@ -266,10 +267,12 @@ impl Comparison<'_> {
             segments.extend(segment_base(name).map(|base| (base, name)));
         }
         segments.sort();
-        // The consumers of a history create their files between its updates.
-        if exists(self.fs, &self.dir.join(history::FILE))? {
-            unlisted.retain(|name| group_file::group_of(OsStr::new(name)).is_none());
-        }
+        // The consumers of a copy create their files between its updates. A copied one was left by an earlier backup.
+        let is_copied = |name: &str| {
+            let content = group_files::read(self.fs, &dir.join(name));
+            matches!(content, Ok(Some(content)) if content.is_copied)
+        };
+        unlisted.retain(|name| group_file::group_of(OsStr::new(name)).is_none() || is_copied(name));
         let mut listed_end = None;
         for name in &unlisted {
             let path = format!("{log}/{name}");

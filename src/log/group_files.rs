@@ -75,46 +75,66 @@ pub(crate) fn read(fs: &dyn FileSystem, path: &Path) -> Result<Option<Content>> 
     }
 }
 
-/// Reads the latest commit of every group that has a file in `dir`.
-pub(crate) fn read_all(fs: &dyn FileSystem, dir: &Path) -> Result<Commits> {
-    let mut commits = Commits::new();
+/// Reads every group file in `dir`. The keys are the groups.
+fn read_contents(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<String, Content>> {
+    let mut contents = BTreeMap::new();
     for group in groups(&fs.list(dir)?) {
         if let Some(path) = path(dir, &group)
             && let Some(content) = read(fs, &path)?
         {
-            commits.insert(group, content.latest);
+            contents.insert(group, content);
         }
     }
-    Ok(commits)
+    Ok(contents)
 }
 
-/// Durably makes the group files in `dir` match `commits`, and removes those of other groups. `entries` is the listing of `dir`.
-/// Returns the paths of the files that it has written.
+/// Reads the latest commit of every group that has a file in `dir`.
+pub(crate) fn read_all(fs: &dyn FileSystem, dir: &Path) -> Result<Commits> {
+    let contents = read_contents(fs, dir)?.into_iter();
+    Ok(contents.map(|(group, file)| (group, file.latest)).collect())
+}
+
+/// Reads the files in `dir` that hold no copied commit. They belong to the consumers of this directory.
+pub(crate) fn read_own(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<String, Content>> {
+    let mut contents = read_contents(fs, dir)?;
+    contents.retain(|_, content| !content.is_copied);
+    Ok(contents)
+}
+
+/// Which files [`store_all`] removes if their group is not among the commits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Remove {
+    All,
+    /// The files of the directory's own consumers stay.
+    Copied,
+}
+
+/// Durably makes the group files in `dir` match `commits`.
 pub(crate) fn store_all(
     fs: &dyn FileSystem,
     dir: &Path,
-    entries: &[DirEntry],
     commits: &Commits,
-) -> Result<Vec<PathBuf>> {
-    let others = groups(entries)
+    remove: Remove,
+) -> Result<()> {
+    let others = groups(&fs.list(dir)?)
         .into_iter()
         .filter(|group| !commits.contains_key(group));
     for path in others.filter_map(|group| path(dir, &group)) {
-        remove_file_if_exists(fs, &path)?;
-        fs.sync_dir(dir)?;
+        if remove == Remove::All || read(fs, &path)?.is_some_and(|held| held.is_copied) {
+            remove_file_if_exists(fs, &path)?;
+            fs.sync_dir(dir)?;
+        }
     }
-    let mut written = Vec::new();
     for (group, slot) in commits {
         if let Some(path) = path(dir, group)
-            && read(fs, &path)?.is_none_or(|held| held.has_corruption || held.latest != *slot)
+            && read(fs, &path)?.as_ref() != Some(&Content::copy_of(slot.clone()))
         {
             // A file of zeros holds no commit.
             let content = slot
                 .as_ref()
                 .map_or_else(|| vec![0; FILE_BYTES], Slot::write_file);
             replace_file(fs, &path, &content)?;
-            written.push(path);
         }
     }
-    Ok(written)
+    Ok(())
 }

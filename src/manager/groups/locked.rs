@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::commit_identity::CommitIdentity;
-use crate::format::group_file::{self, FILE_BYTES, MOVE_LOCK, Slot};
+use crate::format::group_file::{self, FILE_BYTES, FIRST_SEQUENCE, MOVE_LOCK, Slot};
 use crate::io::changes::Versions;
 use crate::io::{File, FileIdentity, FileLock, FileSystem, OpenMode, exists};
 use crate::log::{Log, WriteDurability};
@@ -115,19 +115,19 @@ impl LockedFile {
                 .latest
                 .map(|slot| slot.sequence),
         };
-        let sequence = last_sequence.map_or(0, |last| last.wrapping_add(1));
+        let next_sequence = last_sequence.and_then(|last| last.checked_add(1));
+        let sequence = next_sequence.unwrap_or(FIRST_SEQUENCE);
         let slot = Slot {
             sequence,
             offset,
             time,
             identity,
         };
-        // Sequence 0 means that neither slot has a valid commit. Both are then written, which also repairs a corrupt one. Any later commit
-        // overwrites only the older slot.
-        let content = if sequence > 0 {
-            slot.write()
-        } else {
-            slot.write_file()
+        // If neither slot has a valid commit, both are written, which also repairs a corrupt one. Any later commit overwrites only the
+        // older slot.
+        let content = match next_sequence {
+            Some(_) => slot.write(),
+            None => slot.write_first(),
         };
         file.write_at(&content, slot.position())?;
         if durability == WriteDurability::Synced {

@@ -5,6 +5,7 @@ mod beside_writer;
 mod history;
 mod inventory;
 mod moves;
+mod own_groups;
 mod recorder;
 
 use std::path::{Path, PathBuf};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use klog::unstable::inspect::Selection;
 use klog::{BackupOptions, ConfigSet, FileSystem, Offset, SimFs};
 
+use super::own_groups::{commit, consumer, positions};
 use super::{damage, is_complete, open, paths};
 use crate::support::engine::{fill, t0};
 
@@ -103,5 +104,21 @@ fn a_replica_stays_listed_through_a_move_and_a_copy() {
             Offset(0),
             "{dir}"
         );
+    }
+}
+
+#[test]
+fn a_copy_that_moves_takes_its_own_groups_along() {
+    let (disk, copies) = (moved_after_a_copy(), ["/a2", "/b2"]);
+    commit(&consumer(&disk, &copies), "reader", 7);
+    disk.record_moments();
+    assert!(copy_pairs(&disk, &["/a", "/b"], &copies));
+    for (seed, moment) in (0..).zip(disk.take_moments()) {
+        let disk = moment.after_power_cut(seed);
+        for _ in 0..2 {
+            assert!(copy_pairs(&disk, &["/a", "/b"], &copies), "{seed}");
+        }
+        assert_eq!(holders(&disk), [false, true], "{seed}");
+        assert_eq!(positions(&disk, &copies)["reader"], 7, "{seed}");
     }
 }
