@@ -21,6 +21,7 @@ use crate::manager::Role;
 use crate::manager::context::Context;
 use crate::manager::dirs::{Checkpoints, Dirs, LogDir};
 use crate::manager::registry::contains;
+use crate::manager::startup::was_deleted;
 use crate::types::{TimestampMs, TopicPartition};
 
 /// What must be unchanged to skip the listing of a log directory. The parts are:
@@ -359,7 +360,7 @@ impl Lifecycle {
                 self.link(&log);
                 self.registry.update().add(&log);
             }
-            Err(_) if matches!(exists(self.context.fs(), &found.path), Ok(false)) => {}
+            Err(error) if was_deleted(self.context.fs(), &found.path, &error) => {}
             Err(error) => self.add_failed(found, error),
         }
     }

@@ -125,7 +125,7 @@ pub(super) fn load(
     }
     if !is_owner {
         // A log that its owner has deleted meanwhile is not a failure.
-        registry.remove_failed_if(|log| is_gone(context.fs(), &log.dir));
+        registry.remove_failed_if(|log| was_deleted(context.fs(), &log.dir, &log.error));
     }
     for log in lost {
         report.add_failure(log_in(&log.dir, &log.partition), &log.error);
@@ -186,9 +186,11 @@ fn link_error(fs: &dyn FileSystem, path: &Path) -> Option<Error> {
     check_link(fs, dir, entry).err()
 }
 
-/// Whether a partition directory is known not to exist, not even as a dangling link.
-fn is_gone(fs: &dyn FileSystem, path: &Path) -> bool {
-    !exists(fs, path).unwrap_or(true) && link_error(fs, path).is_none()
+/// Whether a read-only load has failed with `error` because the owner has deleted the partition directory. The owner may have created
+/// another log there since, which the next refresh finds.
+pub(super) fn was_deleted(fs: &dyn FileSystem, path: &Path, error: &Error) -> bool {
+    let was_missing = error.is_not_found() && error.path() == Some(path);
+    (was_missing || !exists(fs, path).unwrap_or(true)) && link_error(fs, path).is_none()
 }
 
 #[cfg(test)]

@@ -491,3 +491,25 @@ fn a_segment_that_is_compacted_after_a_reader_has_read_the_manifest_is_not_lost(
         ],
     );
 }
+
+#[test]
+fn a_log_that_is_deleted_and_created_again_while_a_reader_loads_it_has_not_failed() {
+    let get = Lookup {
+        is_topic: false,
+        query: Query::Get,
+    };
+    for calls in 30..46 {
+        check(
+            &[],
+            &[
+                Run(Append(1, keyed(1, 2, 200), Many, false)),
+                Run(Consume(1, 1, 1000, true)),
+                Run(FollowTable(0, get, true)),
+                At(0, Append(0, keyed(1, 9_999_999, 10), Builder, false)),
+                At(40, Append(0, keyed(1, 4, 200), Idempotent, false)),
+                At(calls, Delete(0)),
+                At(14, Write(0, keyed(1, 9_999_999, 40), None, false)),
+            ],
+        );
+    }
+}
