@@ -1347,7 +1347,7 @@ klog_status klog_store_backup(klog_store store,
 
 /**
  * klog_backup_start_with: replace a log in the target that is another log of the same name, or that holds records
- * which the source lacks. Also remove the groups that only the target has.
+ * which the source lacks. Also discard the offsets that consumers have committed in the target.
  */
 #define KLOG_BACKUP_OVERWRITE 1
 

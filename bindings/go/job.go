@@ -40,7 +40,7 @@ func Backup(ctx context.Context, dir, target string, progress func(JobProgress))
 // compaction.
 type BackupOptions struct {
 	// Overwrite replaces a log that is another log of the same name, or that holds records which the source lacks.
-	// It also removes the groups that only the target has.
+	// It also discards the offsets that consumers have committed in the target.
 	Overwrite bool
 	// Prune removes the logs that the source does not have, if everything else succeeds.
 	Prune bool

@@ -30,8 +30,7 @@ use crate::io::{
     remove_file_if_exists, replace_file,
 };
 use crate::log::{
-    LogInfo, PropertiesFile, Shutdown, group_files, manifest_file, remove_snapshots, settle_swaps,
-    start_marker,
+    LogInfo, PropertiesFile, Shutdown, manifest_file, remove_snapshots, settle_swaps, start_marker,
 };
 use crate::segment::{path_of, remove_files};
 use crate::types::{Offset, TimestampMs};
@@ -112,6 +111,9 @@ impl Target {
             .set(partition, first_dirty, first_dirty)?;
         links::separate_recovered(fs, staged, recovery_point)?;
         let info = self.recover(staged, recovery_point, was_clean)?;
+        if self.takes_groups {
+            self.store_groups(partition, dir, &staged.state.commits)?;
+        }
         if staged.is_new {
             fs.rename(dir, &home)?;
             fs.sync_dir(&self.path)?;
@@ -180,9 +182,6 @@ impl Target {
             extras.install(fs, dir)?;
         }
         create_marker(fs, dir)?;
-        if self.takes_groups {
-            group_files::store_all(fs, dir, &staged.state.commits, self.removed_groups)?;
-        }
         fs.sync_dir(dir)?;
         Ok(info)
     }

@@ -50,7 +50,6 @@ use crate::types::{Offset, TopicPartition};
 
 use history::{History, is_any_history};
 pub(crate) use local::check_is_local;
-use own_groups::LoggedGroups;
 use sources::Sources;
 use stage::Staged;
 use state::DirFile;
@@ -82,8 +81,8 @@ pub struct Copied {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BackupOptions {
-    /// Replace a log that is another log of the same name, or that holds records which the source lacks. Also remove the groups
-    /// that only the target has.
+    /// Replace a log that is another log of the same name, or that holds records which the source lacks. Also discard the
+    /// offsets that consumers have committed in the target.
     pub overwrite: bool,
     /// Remove the logs that the source does not have, if everything else succeeds.
     pub prune: bool,
@@ -326,8 +325,6 @@ struct Run<'a> {
     is_mirrored: Vec<bool>,
     /// The logs that were staged or have failed.
     found: BTreeSet<TopicPartition>,
-    /// The groups in the sources' offsets logs, once they were needed.
-    logged_groups: Option<Result<LoggedGroups>>,
     /// Whether a source has ever had an atomic write, as of the last staged log.
     has_atomic_writes: bool,
     has_failed: bool,
@@ -367,7 +364,6 @@ impl<'a> Run<'a> {
             misplaced,
             is_mirrored: vec![is_mirrored; dirs.len()],
             found: BTreeSet::new(),
-            logged_groups: None,
             has_atomic_writes: false,
             has_failed: false,
             done: Backup {
@@ -465,6 +461,7 @@ impl<'a> Run<'a> {
             && (is_atomic || !self.has_atomic_writes);
         for target in &mut self.targets {
             target.finish(&self.sources.dirs, is_whole)?;
+            self.done.findings.append(&mut target.kept_groups);
         }
         let paths: Vec<_> = self
             .targets
@@ -558,9 +555,7 @@ impl<'a> Run<'a> {
         let staged = follow().transpose()?;
         self.found.insert(partition.clone());
         let staged = staged.map_err(|e| self.fail(to, Some(partition), &e));
-        let mut staged = staged.ok()?;
-        self.resolve_shared_groups(to, &mut staged);
-        Some((to, staged))
+        Some((to, staged.ok()?))
     }
 
     fn install(&mut self, to: usize, staged: &Staged) {

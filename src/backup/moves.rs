@@ -5,7 +5,8 @@
 
 use std::path::PathBuf;
 
-use super::{Copied, Run, own_groups};
+use super::own_groups::own_commits;
+use super::{Copied, Run};
 use crate::error::Result;
 use crate::format::checkpoint::Offsets;
 use crate::format::meta_properties;
@@ -33,8 +34,11 @@ impl Selection {
             }
         }
         for Copied { partition, end, .. } in copied {
+            let held_by = holders(fs, targets, partition)?;
             if let Some(own) = holders(fs, &self.dirs, partition)?.first()
-                && holders(fs, targets, partition)?.iter().any(|to| to != own)
+                && let Some(other) = held_by.iter().find(|to| *to != own)
+                // A move would discard them.
+                && own_commits(fs, &targets[*other].join(partition.to_string()))?.is_empty()
             {
                 misplaced.insert(partition.clone(), *end);
             }
@@ -56,11 +60,8 @@ impl Run<'_> {
         }
         // The new copy must be complete on the disk first.
         self.targets[home].checkpoints.flush()?;
-        let new_dir = self.targets[home].dir_of(partition);
         for (index, target) in self.targets.iter_mut().enumerate() {
             if index != home && target.holds(partition) {
-                let old_dir = target.dir_of(partition);
-                let _commits_wait = own_groups::move_files(&*target.fs, &old_dir, &new_dir)?;
                 target.begin_removal(std::slice::from_ref(partition))?;
                 target.remove(partition)?;
             }

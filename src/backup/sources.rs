@@ -54,7 +54,7 @@ pub(super) struct Sources<'a> {
     /// The same files, each of which keeps its descriptor until it is dropped.
     pub(super) unpooled: Arc<dyn FileSystem>,
     pub(super) selection: &'a Selection,
-    pub(super) config: &'a Resolved,
+    config: &'a Resolved,
     /// One for each directory of the selection.
     pub(super) dirs: Vec<Source>,
     topics: StoredTopics,

@@ -18,7 +18,6 @@ use crate::io::{
     replace_file,
 };
 use crate::log::Finding;
-use crate::log::group_files::Remove;
 use crate::log::verdict::Policy;
 use crate::manager::{read_incomplete, remove_tree};
 use crate::types::TopicPartition;
@@ -38,8 +37,10 @@ pub(super) struct Target {
     pub(super) is_history: bool,
     /// Whether it gets the consumer groups of its source. The targets of one copy agree in this.
     pub(super) takes_groups: bool,
-    /// Which groups it loses if its source does not have them (`own_groups.rs`).
-    pub(super) removed_groups: Remove,
+    /// Whether the update may discard what was written to it.
+    pub(super) may_overwrite: bool,
+    /// A failure for each commit that a consumer has made here, and that the update has left (`own_groups.rs`).
+    pub(super) kept_groups: Vec<Finding>,
     logs: BTreeSet<TopicPartition>,
     /// The entries that are not shut down cleanly.
     unclean: BTreeSet<PathBuf>,
@@ -104,11 +105,8 @@ impl Target {
             inherited_losses: BTreeMap::new(),
             is_history,
             takes_groups: true,
-            removed_groups: if overwrite {
-                Remove::All
-            } else {
-                Remove::Copied
-            },
+            may_overwrite: overwrite,
+            kept_groups: Vec::new(),
             fs,
             path: path.to_path_buf(),
             logs,

@@ -48,7 +48,7 @@ pub const KLOG_CLOSE_DISCARD: u32 = 2;
 pub const KLOG_CLOSE_KEEP_RESULTS: u32 = 4;
 
 /// klog_backup_start_with: replace a log in the target that is another log of the same name, or that holds records
-/// which the source lacks. Also remove the groups that only the target has.
+/// which the source lacks. Also discard the offsets that consumers have committed in the target.
 pub const KLOG_BACKUP_OVERWRITE: u32 = 1;
 /// klog_backup_start_with: remove the logs that the source does not have, if everything else succeeds.
 pub const KLOG_BACKUP_PRUNE: u32 = 2;

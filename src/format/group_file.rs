@@ -128,19 +128,8 @@ pub(crate) struct Content {
     pub(crate) latest: Option<Slot>,
     /// Whether a slot is torn or corrupt. It may have held a later commit.
     pub(crate) has_corruption: bool,
-    /// Whether a backup, a restore or a move has written the commit. Only those leave two slots with the same sequence number.
-    pub(crate) is_copied: bool,
-}
-
-impl Content {
-    /// What a file holds after a backup, a restore or a move has written it.
-    pub(crate) fn copy_of(latest: Option<Slot>) -> Self {
-        Self {
-            is_copied: latest.is_some(),
-            has_corruption: false,
-            latest,
-        }
-    }
+    /// Whether the file has two intact commits that differ. A backup, a restore and a move write the same one twice.
+    pub(crate) is_from_consumer: bool,
 }
 
 /// Decodes a file. Fails with UNSUPPORTED if a later release wrote it.
@@ -149,8 +138,13 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Content> {
     let sequence = |slot: &Option<Slot>| slot.as_ref().map(|slot| slot.sequence);
     for slot in bytes.chunks(SLOT_BYTES).take(2).map(Slot::parse) {
         match slot {
-            Ok(slot) if sequence(&slot) > sequence(&content.latest) => content.latest = slot,
-            Ok(slot) => content.is_copied = slot.is_some() && slot == content.latest,
+            Ok(slot) => {
+                let both = sequence(&slot).zip(sequence(&content.latest));
+                content.is_from_consumer = both.is_some_and(|(one, other)| one != other);
+                if sequence(&slot) > sequence(&content.latest) {
+                    content.latest = slot;
+                }
+            }
             Err(e) if e.kind() == ErrorKind::Unsupported => return Err(e),
             Err(_) => content.has_corruption = true,
         }
@@ -178,9 +172,9 @@ mod tests {
     fn only_a_copy_has_two_equal_slots() {
         let stored = parse(STORED).unwrap();
         let slot = stored.latest.clone().unwrap();
-        assert!(parse(&slot.write_file()).unwrap().is_copied);
+        assert!(!parse(&slot.write_file()).unwrap().is_from_consumer);
         let first = parse(&slot.write_first()).unwrap();
-        assert!(!stored.is_copied && !first.is_copied);
+        assert!(stored.is_from_consumer && first.is_from_consumer);
         assert_eq!(first.latest.unwrap().sequence, FIRST_SEQUENCE);
     }
 

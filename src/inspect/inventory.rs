@@ -26,7 +26,6 @@ use crate::format::{
     partition_metadata, store_file, writer_history,
 };
 use crate::io::{EntryKind, FileSystem, OpenMode, exists, read_parsed};
-use crate::log::group_files;
 use crate::segment::{BatchReader, Consumer};
 use crate::types::{Offset, TopicPartition, to_usize};
 
@@ -267,12 +266,10 @@ impl Comparison<'_> {
             segments.extend(segment_base(name).map(|base| (base, name)));
         }
         segments.sort();
-        // The consumers of a copy create their files between its updates. A copied one was left by an earlier backup.
-        let is_copied = |name: &str| {
-            let content = group_files::read(self.fs, &dir.join(name));
-            matches!(content, Ok(Some(content)) if content.is_copied)
-        };
-        unlisted.retain(|name| group_file::group_of(OsStr::new(name)).is_none() || is_copied(name));
+        // The consumers of a history create their files between its updates.
+        if exists(self.fs, &self.dir.join(history::FILE))? {
+            unlisted.retain(|name| group_file::group_of(OsStr::new(name)).is_none());
+        }
         let mut listed_end = None;
         for name in &unlisted {
             let path = format!("{log}/{name}");

@@ -76,7 +76,7 @@ pub(crate) fn read(fs: &dyn FileSystem, path: &Path) -> Result<Option<Content>> 
 }
 
 /// Reads every group file in `dir`. The keys are the groups.
-fn read_contents(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<String, Content>> {
+pub(crate) fn read_contents(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<String, Content>> {
     let mut contents = BTreeMap::new();
     for group in groups(&fs.list(dir)?) {
         if let Some(path) = path(dir, &group)
@@ -94,40 +94,28 @@ pub(crate) fn read_all(fs: &dyn FileSystem, dir: &Path) -> Result<Commits> {
     Ok(contents.map(|(group, file)| (group, file.latest)).collect())
 }
 
-/// Reads the files in `dir` that hold no copied commit. They belong to the consumers of this directory.
-pub(crate) fn read_own(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<String, Content>> {
-    let mut contents = read_contents(fs, dir)?;
-    contents.retain(|_, content| !content.is_copied);
-    Ok(contents)
-}
-
-/// Which files [`store_all`] removes if their group is not among the commits.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Remove {
-    All,
-    /// The files of the directory's own consumers stay.
-    Copied,
-}
-
-/// Durably makes the group files in `dir` match `commits`.
+/// Durably makes the group files in `dir` match `commits`, and removes those of other groups. The files of the `kept` groups stay as
+/// they are.
 pub(crate) fn store_all(
     fs: &dyn FileSystem,
     dir: &Path,
     commits: &Commits,
-    remove: Remove,
+    kept: &[String],
 ) -> Result<()> {
     let others = groups(&fs.list(dir)?)
         .into_iter()
-        .filter(|group| !commits.contains_key(group));
+        .filter(|group| !commits.contains_key(group) && !kept.contains(group));
     for path in others.filter_map(|group| path(dir, &group)) {
-        if remove == Remove::All || read(fs, &path)?.is_some_and(|held| held.is_copied) {
-            remove_file_if_exists(fs, &path)?;
-            fs.sync_dir(dir)?;
-        }
+        remove_file_if_exists(fs, &path)?;
+        fs.sync_dir(dir)?;
     }
-    for (group, slot) in commits {
+    for (group, slot) in commits.iter().filter(|(group, _)| !kept.contains(group)) {
+        let copy = Content {
+            latest: slot.clone(),
+            ..Content::default()
+        };
         if let Some(path) = path(dir, group)
-            && read(fs, &path)?.as_ref() != Some(&Content::copy_of(slot.clone()))
+            && read(fs, &path)? != Some(copy)
         {
             // A file of zeros holds no commit.
             let content = slot

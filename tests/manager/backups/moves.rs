@@ -108,17 +108,10 @@ fn a_replica_stays_listed_through_a_move_and_a_copy() {
 }
 
 #[test]
-fn a_copy_that_moves_takes_its_own_groups_along() {
+fn a_copy_in_which_a_consumer_has_committed_does_not_move() {
     let (disk, copies) = (moved_after_a_copy(), ["/a2", "/b2"]);
     commit(&consumer(&disk, &copies), "reader", 7);
-    disk.record_moments();
-    assert!(copy_pairs(&disk, &["/a", "/b"], &copies));
-    for (seed, moment) in (0..).zip(disk.take_moments()) {
-        let disk = moment.after_power_cut(seed);
-        for _ in 0..2 {
-            assert!(copy_pairs(&disk, &["/a", "/b"], &copies), "{seed}");
-        }
-        assert_eq!(holders(&disk), [false, true], "{seed}");
-        assert_eq!(positions(&disk, &copies)["reader"], 7, "{seed}");
-    }
+    assert!(!copy_pairs(&disk, &["/a", "/b"], &copies));
+    assert_eq!(holders(&disk), [true, false]);
+    assert_eq!(positions(&disk, &copies)["reader"], 7);
 }

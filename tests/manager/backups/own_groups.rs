@@ -1,13 +1,15 @@
-//! A group that consumes a copy keeps its offset, and the source's groups still reach the copy.
+//! An update that succeeds leaves exactly the source's groups. It discards a commit in the copy only if it may overwrite.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use klog::{
-    BackupOptions, ConfigSet, ErrorKind, Manager, ManagerOptions, Offset, SimFs, WriteDurability,
+    BackupOptions, ConfigSet, ErrorKind, FindingKind, Manager, ManagerOptions, Offset, SimFs,
+    WriteDurability,
 };
 
-use super::{back_up, copy, damage, is_complete, open, paths};
+use super::{back_up, copy, is_complete, open, paths};
 use crate::support::engine::{fill, t0};
 use crate::support::random::Random;
 
@@ -43,48 +45,68 @@ fn source_with_copy() -> (SimFs, Manager) {
     (disk, owner)
 }
 
+/// Updates `/backup`, and returns the text of its failures.
+fn update(disk: &SimFs, overwrite: bool) -> Vec<String> {
+    let mut options = BackupOptions::default();
+    options.overwrite = overwrite;
+    let mut findings = copy(disk.clone(), &["/a"], "/backup", options)
+        .unwrap()
+        .findings;
+    findings.retain(|found| found.kind == FindingKind::Failed);
+    findings.into_iter().map(|found| found.text).collect()
+}
+
 #[test]
-fn an_update_keeps_the_groups_of_the_copy_and_takes_those_of_the_source() {
+fn an_update_has_the_groups_of_its_source_or_names_each_commit_that_it_keeps() {
     let mut random = Random::from_env("groups_of_a_copy");
     let (mut kept, mut replaced) = (0, 0);
     for _ in 0..15 {
         let (disk, owner) = source_with_copy();
         // `own` has the commits in the copy that no update has replaced.
         let (mut source, mut own) = (Positions::new(), Positions::new());
+        // The groups whose file in the source is later than their commit in the copy.
+        let mut continued = BTreeSet::new();
         for _ in 0..30 {
             let (group, offset) = (format!("g{}", random.below(4)), random.between(0, 11));
-            match random.below(8) {
+            match random.below(9) {
                 0 => {
                     commit(&owner, &group, offset);
+                    continued.remove(&group);
                     source.insert(group, offset);
                 }
-                1 => {
+                1 | 2 => {
                     commit(&consumer(&disk, &["/a"]), &group, offset);
+                    continued.insert(group.clone());
                     source.insert(group, offset);
                 }
-                2 => {
-                    let other = consumer(&disk, &["/a"]);
-                    let manager = [&owner, &other][random.below(2)];
-                    manager.delete_offset(&t0(manager), &group).unwrap();
+                3 => {
+                    owner.delete_offset(&t0(&owner), &group).unwrap();
+                    continued.remove(&group);
                     source.remove(&group);
                 }
-                3 | 4 => {
+                4 | 5 => {
+                    // Commits are dated in milliseconds.
+                    std::thread::sleep(Duration::from_millis(2));
                     commit(&consumer(&disk, &["/backup"]), &group, offset);
+                    continued.remove(&group);
                     own.insert(group, offset);
                 }
                 _ => {
                     fill(&t0(&owner), 1);
-                    let done = copy(disk.clone(), &["/a"], "/backup", BackupOptions::default());
-                    assert!(is_complete(&done), "{done:?}");
-                    let findings = done.unwrap().findings;
-                    let warnings = findings.iter().filter(|f| f.text.contains("in the copy"));
-                    let shared = own.extract_if(.., |group, _| source.contains_key(group));
-                    let shared = shared.filter(|(group, at)| source[group] != *at).count();
-                    assert_eq!(warnings.count(), shared, "{findings:?}");
+                    let (overwrite, before) = (random.once_in(4), own.len());
+                    own.retain(|group, _| !overwrite && !continued.contains(group));
+                    let failures = update(&disk, overwrite);
+                    assert_eq!(failures.len(), own.len(), "{failures:?}");
+                    for (text, (group, offset)) in failures.iter().zip(&own) {
+                        let named = format!("group {group} has committed offset {offset} here");
+                        assert!(text.contains(&named), "{text}");
+                    }
                     let mut expected = source.clone();
                     expected.extend(own.clone());
                     assert_eq!(positions(&disk, &["/backup"]), expected);
-                    (kept, replaced) = (kept + own.len(), replaced + shared);
+                    let copied = t0(&consumer(&disk, &["/backup"])).end_offset();
+                    assert_eq!(copied, t0(&owner).end_offset());
+                    (kept, replaced) = (kept + own.len(), replaced + before - own.len());
                 }
             }
         }
@@ -103,10 +125,10 @@ fn a_group_of_the_copy_survives_a_power_cut_during_an_update() {
     owner.close().unwrap();
     disk.sync_all();
     disk.record_moments();
-    back_up(disk.clone(), &["/a"]);
+    update(&disk, false);
     for (seed, moment) in (0..).zip(disk.take_moments()) {
         let disk = moment.after_power_cut(seed);
-        back_up(disk.clone(), &["/a"]);
+        assert_eq!(update(&disk, false).len(), 1, "{seed}");
         let expected = Positions::from([("reader".into(), 7)]);
         assert_eq!(positions(&disk, &["/backup"]), expected, "{seed}");
     }
@@ -117,36 +139,10 @@ fn a_running_consumer_of_the_copy_keeps_its_lock() {
     let (disk, _owner) = source_with_copy();
     let running = consumer(&disk, &["/backup"]);
     commit(&running, "reader", 7);
-    back_up(disk.clone(), &["/a"]);
+    assert_eq!(update(&disk, false).len(), 1);
     let second = consumer(&disk, &["/backup"]);
     let refused = second.commit_offset(&t0(&second), "reader", Offset(1), WriteDurability::Synced);
     assert_eq!(refused.unwrap_err().kind(), ErrorKind::Busy);
-}
-
-#[test]
-fn the_inventory_accepts_a_group_of_the_copy() {
-    let (disk, _owner) = source_with_copy();
-    commit(&consumer(&disk, &["/backup"]), "reader", 7);
-    assert_eq!(damage(&disk, "/backup"), [""; 0]);
-    let restored = copy(disk.clone(), &["/backup"], "/b", BackupOptions::default()).unwrap();
-    assert!(restored.findings.is_empty(), "{restored:?}");
-    assert_eq!(positions(&disk, &["/b"])["reader"], 7);
-}
-
-#[test]
-fn an_overwrite_removes_the_groups_that_the_backup_lacks() {
-    let (disk, owner) = source_with_copy();
-    owner.close().unwrap();
-    commit(&consumer(&disk, &["/a"]), "later", 7);
-    let mut options = BackupOptions::default();
-    options.overwrite = true;
-    assert!(is_complete(&copy(
-        disk.clone(),
-        &["/backup"],
-        "/a",
-        options
-    )));
-    assert_eq!(positions(&disk, &["/a"]), Positions::new());
 }
 
 /// The backup has become the source, and the old source its standby.

@@ -43,7 +43,7 @@ pub(crate) struct CopyArgs {
     /// The configuration.
     #[command(flatten)]
     config: ConfigArgs,
-    /// Overwrite a log in DST that is a different log, or that holds records which SRC lacks. Remove the groups that only DST has.
+    /// Overwrite a log in DST that is a different log, or that holds records which SRC lacks. Discard what consumers have committed in DST.
     #[arg(long)]
     force: bool,
     /// Remove the logs in DST that SRC does not have, if everything else succeeds.

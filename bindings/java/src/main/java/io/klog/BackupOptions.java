@@ -14,7 +14,7 @@ public final class BackupOptions {
 
     /**
      * Replaces a log that is another log of the same name, or that holds records which the source lacks.
-     * Also removes the groups that only the target has.
+     * Also discards the offsets that consumers have committed in the target.
      *
      * @param on true to enable
      * @return this
