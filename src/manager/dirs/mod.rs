@@ -26,6 +26,7 @@ mod open;
 mod outdated;
 mod replica_list;
 mod siblings;
+mod vanished;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -72,6 +73,7 @@ pub(super) use open::{ensure_any_online, open_dirs};
 pub(crate) use replica_list::ReplicaList;
 pub use siblings::{check_all_named, check_mounted};
 pub(crate) use siblings::{empty_mount_points, link_siblings};
+pub(super) use vanished::{link_error, was_deleted};
 
 /// Name of the file that holds a directory's lock.
 const LOCK_FILE: &str = ".lock";

@@ -19,9 +19,8 @@ use crate::log::{DirHealth, FileVersion, Log, LogPlace, OwnerDirs, Refreshed, St
 use crate::log_table::Catalog;
 use crate::manager::Role;
 use crate::manager::context::Context;
-use crate::manager::dirs::{Checkpoints, Dirs, LogDir};
+use crate::manager::dirs::{Checkpoints, Dirs, LogDir, was_deleted};
 use crate::manager::registry::contains;
-use crate::manager::startup::was_deleted;
 use crate::types::{TimestampMs, TopicPartition};
 
 /// What must be unchanged to skip the listing of a log directory. The parts are:

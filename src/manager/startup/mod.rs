@@ -15,15 +15,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::context::Context;
-use super::dirs::{Deletions, Dirs, MissingDir, ensure_any_online, open_dirs};
+use super::dirs::{
+    Deletions, Dirs, MissingDir, ensure_any_online, link_error, open_dirs, was_deleted,
+};
 use super::registry::Registry;
 use super::report::{Report, log_in};
 use super::topics::StoredTopics;
 use super::{Access, ManagerOptions, Role};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::io::sync::Mutex;
-use crate::io::{FileSystem, OverlayFs, exists, thread};
-use crate::log::{FindingKind, LoadNotes, Log, SpareThreads, check_link};
+use crate::io::{OverlayFs, thread};
+use crate::log::{FindingKind, LoadNotes, Log, SpareThreads};
 
 use planning::{Job, Plan, read_topics, without_duplicates};
 
@@ -176,21 +178,6 @@ fn load_all(
     let mut outcomes = outcomes.into_inner();
     outcomes.extend(queue.into_iter().filter_map(Mutex::into_inner).map(run));
     outcomes
-}
-
-/// Returns the error for a partition directory that is a dangling symbolic link.
-fn link_error(fs: &dyn FileSystem, path: &Path) -> Option<Error> {
-    let dir = path.parent()?;
-    let entries = fs.list(dir).ok()?;
-    let entry = entries.iter().find(|entry| path.ends_with(&entry.name))?;
-    check_link(fs, dir, entry).err()
-}
-
-/// Whether a read-only load has failed with `error` because the owner has deleted the partition directory. The owner may have created
-/// another log there since, which the next refresh finds.
-pub(super) fn was_deleted(fs: &dyn FileSystem, path: &Path, error: &Error) -> bool {
-    let was_missing = error.is_not_found() && error.path() == Some(path);
-    (was_missing || !exists(fs, path).unwrap_or(true)) && link_error(fs, path).is_none()
 }
 
 #[cfg(test)]
