@@ -445,6 +445,9 @@ impl<'a> Run<'a> {
         self.sources
             .choose_instant(has_owner_changed, &mut self.done.findings)?;
         let is_atomic = self.copy_logs()?;
+        for target in &mut self.targets {
+            self.done.findings.append(&mut target.kept_groups);
+        }
         self.expire_if_full()?;
         if self.sources.selection.only.is_empty() {
             for from in 0..self.sources.dirs.len() {
@@ -461,7 +464,6 @@ impl<'a> Run<'a> {
             && (is_atomic || !self.has_atomic_writes);
         for target in &mut self.targets {
             target.finish(&self.sources.dirs, is_whole)?;
-            self.done.findings.append(&mut target.kept_groups);
         }
         let paths: Vec<_> = self
             .targets

@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use super::own_groups::own_commits;
+use super::own_groups::has_own_commits;
 use super::{Copied, Run};
 use crate::error::Result;
 use crate::format::checkpoint::Offsets;
@@ -38,7 +38,7 @@ impl Selection {
             if let Some(own) = holders(fs, &self.dirs, partition)?.first()
                 && let Some(other) = held_by.iter().find(|to| *to != own)
                 // A move would discard them.
-                && own_commits(fs, &targets[*other].join(partition.to_string()))?.is_empty()
+                && !has_own_commits(fs, &targets[*other].join(partition.to_string()))?
             {
                 misplaced.insert(partition.clone(), *end);
             }

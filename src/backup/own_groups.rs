@@ -4,29 +4,33 @@
 //! records and the other groups, and then fails. It must not succeed, because a restore would give that offset to the source's group of
 //! this name, which could then skip records.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::target::Target;
 use super::{OVERWRITE, failure};
 use crate::error::{Error, Result};
-use crate::format::group_file::Slot;
+use crate::format::group_file::{Content, Slot};
 use crate::io::FileSystem;
 use crate::log::group_files::{self, Commits};
 use crate::types::{Offset, TopicPartition};
 
-/// The offsets that consumers have committed in the partition directory `dir` itself, by group.
-pub(super) fn own_commits(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<String, Slot>> {
-    let mut own = BTreeMap::new();
-    for (group, content) in group_files::read_contents(fs, dir)? {
-        if let Some(commit) = content.latest
-            && content.is_from_consumer
-            && commit.offset != Offset::NONE
+/// The commit in a group file, if a consumer may have made it in this directory.
+fn own_commit(file: &Content) -> Option<&Slot> {
+    let commit = file.latest.as_ref()?;
+    (!file.is_copy() && commit.offset != Offset::NONE).then_some(commit)
+}
+
+/// Whether a consumer has committed in the partition directory `dir` itself.
+pub(super) fn has_own_commits(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+    for group in group_files::groups(&fs.list(dir)?) {
+        if let Some(path) = group_files::path(dir, &group)
+            && let Some(file) = group_files::read(fs, &path)?
+            && own_commit(&file).is_some()
         {
-            own.insert(group, commit);
+            return Ok(true);
         }
     }
-    Ok(own)
+    Ok(false)
 }
 
 impl Target {
@@ -37,28 +41,25 @@ impl Target {
         dir: &Path,
         from_source: &Commits,
     ) -> Result<()> {
-        let mut kept = Vec::new();
-        let own = if self.may_overwrite {
-            BTreeMap::new()
-        } else {
-            own_commits(&*self.fs, dir)?
-        };
-        for (group, commit) in own {
-            // The group has continued in the source, as it does after the two directories have swapped roles.
-            if let Some(Some(later)) = from_source.get(&group)
-                && later.time >= commit.time
+        let keeps = |group: &str, held: &Content| {
+            let Some(own) = own_commit(held).filter(|_| !self.may_overwrite) else {
+                return false;
+            };
+            // Nothing is lost if the group has that offset in the source, or has continued there after the directories swapped roles.
+            if let Some(Some(new)) = from_source.get(group)
+                && (new.offset == own.offset || new.time >= own.time)
             {
-                continue;
+                return false;
             }
             let error = Error::invalid_argument(format!(
-                "the records are copied, but group {group} has committed offset {} here, which the source lacks and a restore would \
-                 use; discard that with {OVERWRITE}. For groups of its own, make a history with `klog copy --keep`",
-                commit.offset
+                "the records are copied, but group {group} has committed offset {} here, which a restore would use; discard that \
+                 with {OVERWRITE}. Only a history, from `klog copy --keep`, can have groups of its own",
+                own.offset
             ));
             self.kept_groups
                 .push(failure(&self.path, Some(partition), &error));
-            kept.push(group);
-        }
-        group_files::store_all(&*self.fs, dir, from_source, &kept)
+            true
+        };
+        group_files::store_all(&*self.fs, dir, from_source, keeps)
     }
 }

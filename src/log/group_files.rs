@@ -5,7 +5,7 @@
 //! in turn, so that a torn write leaves the previous commit (`src/format/group_file.rs`). The consumer may be writing a slot while the
 //! file is read here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crate::error::{Error, Result};
@@ -75,48 +75,43 @@ pub(crate) fn read(fs: &dyn FileSystem, path: &Path) -> Result<Option<Content>> 
     }
 }
 
-/// Reads every group file in `dir`. The keys are the groups.
-pub(crate) fn read_contents(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<String, Content>> {
-    let mut contents = BTreeMap::new();
+/// Reads the latest commit of every group that has a file in `dir`.
+pub(crate) fn read_all(fs: &dyn FileSystem, dir: &Path) -> Result<Commits> {
+    let mut commits = Commits::new();
     for group in groups(&fs.list(dir)?) {
         if let Some(path) = path(dir, &group)
             && let Some(content) = read(fs, &path)?
         {
-            contents.insert(group, content);
+            commits.insert(group, content.latest);
         }
     }
-    Ok(contents)
+    Ok(commits)
 }
 
-/// Reads the latest commit of every group that has a file in `dir`.
-pub(crate) fn read_all(fs: &dyn FileSystem, dir: &Path) -> Result<Commits> {
-    let contents = read_contents(fs, dir)?.into_iter();
-    Ok(contents.map(|(group, file)| (group, file.latest)).collect())
-}
-
-/// Durably makes the group files in `dir` match `commits`, and removes those of other groups. The files of the `kept` groups stay as
-/// they are.
+/// Durably makes the group files in `dir` match `commits`, and removes those of other groups. A file stays as it is if `keeps` returns
+/// true for its group and content. That is asked just before the change, because a consumer may be committing.
 pub(crate) fn store_all(
     fs: &dyn FileSystem,
     dir: &Path,
     commits: &Commits,
-    kept: &[String],
+    mut keeps: impl FnMut(&str, &Content) -> bool,
 ) -> Result<()> {
-    let others = groups(&fs.list(dir)?)
-        .into_iter()
-        .filter(|group| !commits.contains_key(group) && !kept.contains(group));
-    for path in others.filter_map(|group| path(dir, &group)) {
-        remove_file_if_exists(fs, &path)?;
-        fs.sync_dir(dir)?;
-    }
-    for (group, slot) in commits.iter().filter(|(group, _)| !kept.contains(group)) {
-        let copy = Content {
-            latest: slot.clone(),
-            ..Content::default()
+    let mut all = BTreeSet::from_iter(groups(&fs.list(dir)?));
+    all.extend(commits.keys().cloned());
+    for group in &all {
+        let Some(path) = path(dir, group) else {
+            continue;
         };
-        if let Some(path) = path(dir, group)
-            && read(fs, &path)? != Some(copy)
-        {
+        let held = read(fs, &path)?;
+        if held.as_ref().is_some_and(|held| keeps(group, held)) {
+            continue;
+        }
+        let Some(slot) = commits.get(group) else {
+            remove_file_if_exists(fs, &path)?;
+            fs.sync_dir(dir)?;
+            continue;
+        };
+        if held.is_none_or(|held| !held.is_copy() || held.latest != *slot) {
             // A file of zeros holds no commit.
             let content = slot
                 .as_ref()

@@ -373,7 +373,7 @@ impl Lifecycle {
             .essential(|| fs.lock(&old.join(MOVE_LOCK)))
             .map_err(|e| from.record_error(e))?;
         let commits = group_files::read_all(fs, &old)?;
-        group_files::store_all(fs, &new, &commits, &[]).map_err(|e| to.record_error(e))?;
+        group_files::store_all(fs, &new, &commits, |_, _| false).map_err(|e| to.record_error(e))?;
         Ok(lock)
     }
 

@@ -1,16 +1,18 @@
 //! An update that succeeds leaves exactly the source's groups. It discards a commit in the copy only if it may overwrite.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klog::unstable::io::{FileOperation, FileWatch, WatchedFs};
 use klog::{
     BackupOptions, ConfigSet, ErrorKind, FindingKind, Manager, ManagerOptions, Offset, SimFs,
     WriteDurability,
 };
 
 use super::{back_up, copy, is_complete, open, paths};
-use crate::support::engine::{fill, t0};
+use crate::support::engine::{fill, log, t0};
 use crate::support::random::Random;
 
 type Positions = BTreeMap<String, i64>;
@@ -64,24 +66,25 @@ fn an_update_has_the_groups_of_its_source_or_names_each_commit_that_it_keeps() {
         let (disk, owner) = source_with_copy();
         // `own` has the commits in the copy that no update has replaced.
         let (mut source, mut own) = (Positions::new(), Positions::new());
-        // The groups whose file in the source is later than their commit in the copy.
-        let mut continued = BTreeSet::new();
+        // The groups that have a file in the source, and those of them that have committed there after they did in the copy.
+        let (mut in_file, mut continued) = (BTreeSet::new(), BTreeSet::new());
         for _ in 0..30 {
             let (group, offset) = (format!("g{}", random.below(4)), random.between(0, 11));
             match random.below(9) {
                 0 => {
                     commit(&owner, &group, offset);
-                    continued.remove(&group);
+                    in_file.remove(&group);
                     source.insert(group, offset);
                 }
                 1 | 2 => {
                     commit(&consumer(&disk, &["/a"]), &group, offset);
+                    in_file.insert(group.clone());
                     continued.insert(group.clone());
                     source.insert(group, offset);
                 }
                 3 => {
                     owner.delete_offset(&t0(&owner), &group).unwrap();
-                    continued.remove(&group);
+                    in_file.remove(&group);
                     source.remove(&group);
                 }
                 4 | 5 => {
@@ -94,7 +97,11 @@ fn an_update_has_the_groups_of_its_source_or_names_each_commit_that_it_keeps() {
                 _ => {
                     fill(&t0(&owner), 1);
                     let (overwrite, before) = (random.once_in(4), own.len());
-                    own.retain(|group, _| !overwrite && !continued.contains(group));
+                    own.retain(|group, offset| {
+                        let is_in_source = in_file.contains(group)
+                            && (continued.contains(group) || source[group] == *offset);
+                        !overwrite && !is_in_source
+                    });
                     let failures = update(&disk, overwrite);
                     assert_eq!(failures.len(), own.len(), "{failures:?}");
                     for (text, (group, offset)) in failures.iter().zip(&own) {
@@ -158,4 +165,50 @@ fn a_former_source_loses_the_groups_that_its_new_source_deletes() {
     owner.delete_offset(&t0(&owner), "idle").unwrap();
     assert!(is_complete(&update()));
     assert_eq!(positions(&disk, &["/a"]), Positions::new());
+}
+
+#[test]
+fn a_commit_during_an_update_is_kept() {
+    /// Commits in the copy as the update begins to write the file of the group `a`.
+    #[derive(Debug)]
+    struct Commits(SimFs);
+    impl FileWatch for Commits {
+        fn before(&self, operation: FileOperation, path: &Path) -> klog::Result<()> {
+            if operation == FileOperation::Open && path.ends_with("klog.a.group.tmp") {
+                commit(&consumer(&self.0, &["/backup"]), "z", 7);
+            }
+            Ok(())
+        }
+    }
+    let (disk, _owner) = source_with_copy();
+    commit(&consumer(&disk, &["/a"]), "z", 1);
+    back_up(disk.clone(), &["/a"]);
+    commit(&consumer(&disk, &["/a"]), "a", 1);
+    // Commits are dated in milliseconds.
+    std::thread::sleep(Duration::from_millis(2));
+    let watched = WatchedFs::new(Arc::new(disk.clone()), Arc::new(Commits(disk.clone())));
+    assert!(!is_complete(&copy(
+        watched,
+        &["/a"],
+        "/backup",
+        BackupOptions::default()
+    )));
+    assert_eq!(positions(&disk, &["/backup"])["z"], 7);
+}
+
+#[test]
+fn an_update_that_keeps_a_commit_prunes_nothing() {
+    let (disk, owner) = source_with_copy();
+    let deleted = log(&owner, "u-0");
+    back_up(disk.clone(), &["/a"]);
+    owner.delete_log(deleted.partition()).unwrap();
+    commit(&consumer(&disk, &["/backup"]), "reader", 7);
+    let mut options = BackupOptions::default();
+    options.prune = true;
+    assert_eq!(
+        copy(disk.clone(), &["/a"], "/backup", options)
+            .unwrap()
+            .removed,
+        []
+    );
 }
