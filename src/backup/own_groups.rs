@@ -14,10 +14,10 @@ use crate::io::FileSystem;
 use crate::log::group_files::{self, Commits};
 use crate::types::{Offset, TopicPartition};
 
-/// The commit in a group file, if a consumer may have made it in this directory.
+/// The commit in a group file, if a consumer has made it in this directory. A corrupt file has none, so an update repairs it.
 fn own_commit(file: &Content) -> Option<&Slot> {
     let commit = file.latest.as_ref()?;
-    (!file.is_copy() && commit.offset != Offset::NONE).then_some(commit)
+    (file.is_from_consumer && commit.offset != Offset::NONE).then_some(commit)
 }
 
 /// Whether a consumer has committed in the partition directory `dir` itself.
@@ -41,6 +41,15 @@ impl Target {
         dir: &Path,
         from_source: &Commits,
     ) -> Result<()> {
+        // Nothing may overwrite the plain copy of a history.
+        let remedy = if self.is_history {
+            "delete its group file, and let it consume the history that this is a copy of"
+                .to_owned()
+        } else {
+            format!(
+                "discard that with {OVERWRITE}. Only a history, from `klog copy --keep`, can have groups of its own"
+            )
+        };
         let keeps = |group: &str, held: &Content| {
             let Some(own) = own_commit(held).filter(|_| !self.may_overwrite) else {
                 return false;
@@ -52,8 +61,7 @@ impl Target {
                 return false;
             }
             let error = Error::invalid_argument(format!(
-                "the records are copied, but group {group} has committed offset {} here, which a restore would use; discard that \
-                 with {OVERWRITE}. Only a history, from `klog copy --keep`, can have groups of its own",
+                "the records are copied, but group {group} has committed offset {} here, which a restore would use; {remedy}",
                 own.offset
             ));
             self.kept_groups

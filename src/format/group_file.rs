@@ -128,14 +128,8 @@ pub(crate) struct Content {
     pub(crate) latest: Option<Slot>,
     /// Whether a slot is torn or corrupt. It may have held a later commit.
     pub(crate) has_corruption: bool,
-    has_different_slots: bool,
-}
-
-impl Content {
-    /// Whether the file is as a backup, a restore or a move writes it: with the same commit twice, or with none.
-    pub(crate) fn is_copy(&self) -> bool {
-        !self.has_different_slots && !self.has_corruption
-    }
+    /// Whether the file has two intact commits that differ. A backup, a restore and a move write the same one twice.
+    pub(crate) is_from_consumer: bool,
 }
 
 /// Decodes a file. Fails with UNSUPPORTED if a later release wrote it.
@@ -146,7 +140,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Content> {
         match slot {
             Ok(slot) => {
                 let both = sequence(&slot).zip(sequence(&content.latest));
-                content.has_different_slots = both.is_some_and(|(one, other)| one != other);
+                content.is_from_consumer = both.is_some_and(|(one, other)| one != other);
                 if sequence(&slot) > sequence(&content.latest) {
                     content.latest = slot;
                 }
@@ -178,9 +172,9 @@ mod tests {
     fn only_a_copy_has_two_equal_slots() {
         let stored = parse(STORED).unwrap();
         let slot = stored.latest.clone().unwrap();
-        assert!(parse(&slot.write_file()).unwrap().is_copy());
+        assert!(!parse(&slot.write_file()).unwrap().is_from_consumer);
         let first = parse(&slot.write_first()).unwrap();
-        assert!(!stored.is_copy() && !first.is_copy());
+        assert!(stored.is_from_consumer && first.is_from_consumer);
         assert_eq!(first.latest.unwrap().sequence, FIRST_SEQUENCE);
     }
 

@@ -111,7 +111,9 @@ pub(crate) fn store_all(
             fs.sync_dir(dir)?;
             continue;
         };
-        if held.is_none_or(|held| !held.is_copy() || held.latest != *slot) {
+        if held
+            .is_none_or(|held| held.has_corruption || held.is_from_consumer || held.latest != *slot)
+        {
             // A file of zeros holds no commit.
             let content = slot
                 .as_ref()

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::unstable::io::{FileOperation, FileWatch, WatchedFs};
+use klog::unstable::io::{FileOperation, FileWatch, OpenMode, WatchedFs};
 use klog::{
-    BackupOptions, ConfigSet, ErrorKind, FindingKind, Manager, ManagerOptions, Offset, SimFs,
-    WriteDurability,
+    BackupOptions, ConfigSet, ErrorKind, FileSystem, FindingKind, Manager, ManagerOptions, Offset,
+    SimFs, WriteDurability,
 };
 
 use super::{back_up, copy, is_complete, open, paths};
@@ -211,4 +211,16 @@ fn an_update_that_keeps_a_commit_prunes_nothing() {
             .removed,
         []
     );
+}
+
+#[test]
+fn an_update_repairs_a_corrupt_group_file() {
+    let (disk, owner) = source_with_copy();
+    commit(&consumer(&disk, &["/a"]), "g", 7);
+    back_up(disk.clone(), &["/a"]);
+    let file = disk.open(Path::new("/backup/t-0/klog.g.group"), OpenMode::ReadWrite);
+    file.unwrap().write_at(b"!", 70).unwrap();
+    commit(&owner, "g", 2);
+    back_up(disk.clone(), &["/a"]);
+    assert_eq!(positions(&disk, &["/backup"])["g"], 2);
 }
