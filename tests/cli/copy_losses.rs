@@ -1,4 +1,4 @@
-//! `klog copy` of stores that have lost or deleted topics, and of backups that were uploaded, linked or downloaded in part.
+//! `klog copy` of stores that have lost or deleted topics, and of backups that were uploaded or downloaded in part.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,7 @@ use crate::support::tree;
 
 const ENDLESS: &Patience<'_> = &Patience::ENDLESS;
 
-fn send(site: &Site, topic: &str, kind: TopicKind, keys: std::ops::Range<u32>) {
+pub(crate) fn send(site: &Site, topic: &str, kind: TopicKind, keys: std::ops::Range<u32>) {
     let store = site.open();
     let topic = store.topic(topic, kind).unwrap();
     for key in keys {
@@ -21,7 +21,7 @@ fn send(site: &Site, topic: &str, kind: TopicKind, keys: std::ops::Range<u32>) {
 }
 
 /// A closed store with three jobs, and its backup `b`.
-fn backed_up() -> Site {
+pub(crate) fn backed_up() -> Site {
     let (site, store) = Site::new();
     store.close().unwrap();
     send(&site, "jobs", TopicKind::Queue, 0..3);
@@ -30,7 +30,7 @@ fn backed_up() -> Site {
 }
 
 /// Adds and replaces files, and deletes none.
-fn transfer(site: &Site, from: &str, to: &str, file: fn(&Path, &Path)) {
+pub(crate) fn transfer(site: &Site, from: &str, to: &str, file: fn(&Path, &Path)) {
     fs::create_dir_all(site.path(to)).unwrap();
     for (path, content) in tree::content(&site.path(from)) {
         match content {
@@ -44,7 +44,7 @@ fn upload(site: &Site, from: &str, to: &str) {
     transfer(site, from, to, |from, to| _ = fs::copy(from, to).unwrap());
 }
 
-fn count(site: &Site, dir: &str, topic: &str) -> usize {
+pub(crate) fn count(site: &Site, dir: &str, topic: &str) -> usize {
     let offsets = site.run(&format!("cat {dir} {topic} --template=%o"), "");
     offsets.lines().count()
 }
@@ -144,49 +144,6 @@ fn a_url_is_not_a_destination() {
     let refused = site.open().backup("objects://bucket/x", options, ENDLESS);
     assert_eq!(refused.unwrap_err().kind(), ErrorKind::InvalidArgument);
     site.run("copy d ./objects:/x", "");
-}
-
-#[test]
-fn an_update_writes_to_no_file_of_a_hard_linked_generation() {
-    let site = backed_up();
-    let mut generations = Vec::new();
-    for (night, added) in [0, 1, 200, 0].into_iter().enumerate() {
-        let name = format!("night{night}");
-        transfer(&site, "b", &name, |from, to| {
-            fs::hard_link(from, to).unwrap();
-        });
-        let dir = site.path(&name);
-        generations.push((tree::content(&dir), tree::times(&dir), name));
-        send(&site, "jobs", TopicKind::Queue, 0..added);
-        send(&site, "users", TopicKind::Table, 0..added);
-        site.run("copy d b", "");
-    }
-    for (content, times, name) in generations {
-        assert!(tree::content(&site.path(&name)) == content, "{name}");
-        assert_eq!(tree::times(&site.path(&name)), times);
-        site.run(&format!("verify {name}"), "");
-    }
-    assert_eq!(count(&site, "b", "jobs"), 204);
-}
-
-#[test]
-fn a_hard_linked_generation_has_no_owner() {
-    let site = backed_up();
-    transfer(&site, "b", "monday", |from, to| {
-        fs::hard_link(from, to).unwrap();
-    });
-    for dir in ["monday", "b"] {
-        let refused = Store::open(site.path(dir)).unwrap_err();
-        assert!(refused.message().contains("`klog copy`"), "{refused}");
-        let append = format!("append {dir} jobs-0 --template=%v");
-        site.feed(&append, "v\n", 1, "another hard link");
-        assert_eq!(count(&site, dir, "jobs"), 3);
-    }
-    site.run("verify b", "");
-    site.run("copy monday r", "");
-    site.feed("append r jobs-0 --template=%v", "v\n", 0, "");
-    fs::remove_dir_all(site.path("monday")).unwrap();
-    site.feed("append b jobs-0 --template=%v", "v\n", 0, "");
 }
 
 #[test]

@@ -27,6 +27,7 @@ mod defaults;
 mod dump_log;
 mod erase;
 mod examples;
+mod generations;
 mod get;
 mod group_offsets;
 mod groups;

@@ -5,8 +5,10 @@
 //! A commit normally opens the file by its path, and afterwards checks that no move has taken it away. A busy consumer keeps the file open
 //! instead, and relies on a watch on the partition directory. The watch's `Versions` are counters that change whenever an entry of the
 //! directory does.
+//!
+//! A file with a second hard link is never written, because that name belongs to another generation of a backup (`cp -al`).
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,16 +16,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::commit_identity::CommitIdentity;
 use crate::format::group_file::{self, FILE_BYTES, FIRST_SEQUENCE, MOVE_LOCK, Slot};
+use crate::format::inventory;
 use crate::io::changes::Versions;
-use crate::io::{File, FileIdentity, FileLock, FileSystem, OpenMode, exists};
+use crate::io::{File, FileIdentity, FileLock, FileSystem, OpenMode, copy_to_file, exists};
 use crate::log::{Log, WriteDurability};
 use crate::types::{Offset, TimestampMs, to_usize};
 
 pub(super) struct LockedFile {
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
-    identity: FileIdentity,
-    _lock: Box<dyn FileLock>,
+    identity: Cell<FileIdentity>,
+    lock: Cell<Box<dyn FileLock>>,
     /// Present from `keep_open` until the directory changes or a commit fails.
     kept_open: RefCell<Option<Box<KeptOpen>>>,
 }
@@ -57,8 +60,8 @@ impl LockedFile {
         Ok(fs.lock_existing(path)?.map(|lock| Self {
             fs: Arc::clone(fs),
             path: path.to_owned(),
-            identity,
-            _lock: lock,
+            identity: Cell::new(identity),
+            lock: Cell::new(lock),
             kept_open: RefCell::default(),
         }))
     }
@@ -69,7 +72,7 @@ impl LockedFile {
 
     /// Fails with an error that [`Error::is_not_found`] if a move, a deletion or a restore has removed or replaced the file.
     pub(super) fn check_still_at_path(&self) -> Result<()> {
-        if self.fs.stat(&self.path)?.identity == self.identity {
+        if self.fs.stat(&self.path)?.identity == self.identity.get() {
             return Ok(());
         }
         let error = std::io::Error::from_raw_os_error(libc::ENOENT);
@@ -78,8 +81,32 @@ impl LockedFile {
 
     /// Opens the locked file. It is normally opened for each use, so that a consumer of many partitions holds only one descriptor for each.
     fn open(&self) -> Result<Arc<dyn File>> {
+        if self.fs.link_count(&self.path)? > 1 {
+            self.replace_with_copy()?;
+        }
         let file = self.fs.open(&self.path, OpenMode::ReadWrite)?;
         self.check_still_at_path().map(|()| file)
+    }
+
+    /// Durably replaces the file with a copy of it. The copy is locked before it gets the name, so no other consumer can take the group.
+    fn replace_with_copy(&self) -> Result<()> {
+        let fs = &*self.fs;
+        let original = fs.open(&self.path, OpenMode::Read)?;
+        self.check_still_at_path()?;
+        let copy_path = self.path.with_added_extension("tmp");
+        let all = 0..original.len()?;
+        copy_to_file(fs, &*original, all, &copy_path, Some(&self.path))?;
+        let Some(copy) = Self::lock(&self.fs, &copy_path)? else {
+            let text = format!("another process has locked {}", copy_path.display());
+            return Err(Error::new(ErrorKind::Busy, text).in_file(&copy_path));
+        };
+        // An update of the backup may have replaced the file during the sync.
+        self.check_still_at_path()?;
+        fs.rename(&copy_path, &self.path)?;
+        fs.sync_dir(self.dir())?;
+        self.identity.set(copy.identity.get());
+        self.lock.set(copy.lock.into_inner());
+        Ok(())
     }
 
     /// Gives both slots their disk space, and makes the directory entry durable.
@@ -154,9 +181,15 @@ impl LockedFile {
     ///
     /// A move creates `MOVE_LOCK` before it copies the group files. That changes the versions, and so does removing or replacing this file.
     /// While they are unchanged, no move can therefore have missed a commit to the open file.
+    ///
+    /// A new hard link changes no version, so the file of a backup is not kept open.
     pub(super) fn keep_open(&self, versions: Versions) {
         if KEPT_OPEN_COUNT.load(Ordering::SeqCst) < KEPT_OPEN_MAX
             && matches!(exists(&*self.fs, &self.dir().join(MOVE_LOCK)), Ok(false))
+            && matches!(
+                exists(&*self.fs, &self.dir().join(inventory::MARKER)),
+                Ok(false)
+            )
             && let Ok(file) = self.open()
         {
             KEPT_OPEN_COUNT.fetch_add(1, Ordering::SeqCst);
