@@ -1,6 +1,6 @@
 //! Keeps the inventory of a copy's target. `src/inspect/inventory.rs` has the rules for reading it.
 //!
-//! The file is removed durably before the first change, and written after the last one. It lists the logs that this copy has installed,
+//! The file is renamed durably before the first change, and written after the last one. It lists the logs that this copy has installed,
 //! and repeats the earlier entries of the others, so that it never describes a log's loss as its content. Exactly the listed logs have
 //! a marker.
 
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::compare::Layout;
 use crate::error::Result;
-use crate::format::inventory::{FILE, Inventory, Item, MARKER};
+use crate::format::inventory::{FILE, Inventory, Item, MARKER, VOID_FILE};
 use crate::format::manifest;
 use crate::format::names::{SegmentFile, SegmentFileKind};
 use crate::inspect::inventory::{
@@ -60,8 +60,15 @@ impl Contents {
     /// Must precede each change of a listed file.
     pub(super) fn void(&mut self) -> Result<()> {
         if !self.is_void {
-            remove_file_if_exists(&*self.fs, &self.dir.join(FILE))?;
-            // Even if there was no file: a killed copy may have removed it without a sync.
+            // The renamed file shows that this is still a backup, even if the update is killed while no log has a marker.
+            match self
+                .fs
+                .rename(&self.dir.join(FILE), &self.dir.join(VOID_FILE))
+            {
+                Err(e) if e.is_not_found() => {}
+                renamed => renamed?,
+            }
+            // Even if there was no file: a killed copy may have renamed it without a sync.
             self.fs.sync_dir(&self.dir)?;
             self.is_void = true;
         }

@@ -314,6 +314,10 @@ impl FileSystem for RealFs {
             OpenMode::ReadWrite => owner::open_writable(path, 0),
             OpenMode::Create => owner::open_writable(path, libc::O_CREAT),
             OpenMode::Truncate | OpenMode::Repair => {
+                // A temporary file that a crash has left may be shared with another generation of a backup, which must keep its content.
+                if restart::lstat(path).is_ok_and(|found| found.is_file() && found.nlink() > 1) {
+                    restart::remove_file(path)?;
+                }
                 owner::open_writable(path, libc::O_CREAT | libc::O_TRUNC)
             }
         })

@@ -232,6 +232,7 @@ pub fn apply(
             costs,
         ));
     }
+    crate::manager::check_not_linked(&**fs, dir)?;
     ensure_outside(&**fs, dir, quarantine)?;
     let kept = keep(&**fs, dir, quarantine, &plan)?;
     let root = &absolute(dir)?;

@@ -1,10 +1,15 @@
 //! Generations of a backup that share their files through hard links, as `cp -al` makes them. A change of one reaches no other.
 
 use std::fs;
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 
+use klog::unstable::inspect::Selection;
+use klog::unstable::io::{FileOperation, FileWatch, WatchedFs};
 use klog::{
-    ConfigSet, ErrorKind, Manager, ManagerOptions, Offset, Store, TopicKind, WriteDurability,
+    BackupOptions, ConfigSet, ErrorKind, FileSystem, Manager, ManagerOptions, Offset, RealFs,
+    Store, TopicKind, WriteDurability,
 };
 
 use crate::copy_losses::{backed_up, count, send, transfer};
@@ -146,4 +151,112 @@ fn a_hard_linked_generation_has_no_owner() {
     site.feed("append r jobs-0 --template=%v", "v\n", 0, "");
     fs::remove_dir_all(site.path("monday")).unwrap();
     site.feed("append b jobs-0 --template=%v", "v\n", 0, "");
+}
+
+#[test]
+fn a_backup_without_its_inventory_has_no_owner() {
+    let site = consumed_source();
+    site.run("copy s b", "");
+    link(&site, "b", "monday");
+    fs::remove_file(site.path("b/klog.inventory")).unwrap();
+    site.refuse("truncate b t-0 --at 0 --apply", "another hard link");
+}
+
+#[test]
+fn a_repair_changes_no_other_generation() {
+    let site = consumed_source();
+    site.run("copy s b", "");
+    let segment = site.path("b/t-0/00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&segment, bytes).unwrap();
+    link(&site, "b", "monday");
+    let monday = tree::content(&site.path("monday"));
+    site.refuse("repair b --apply --truncate", "`cp -a`");
+    assert!(tree::content(&site.path("monday")) == monday);
+    tree::copy(&site.path("b"), &site.path("r"));
+    site.run("repair r --apply --truncate", "quarantine");
+}
+
+#[test]
+fn a_history_that_has_had_an_owner_keeps_its_generations() {
+    let site = consumed_source();
+    site.feed("append s u-0 --create --template=%v", "v\n", 0, "");
+    site.run("copy s b --keep forever", "");
+    site.run("delete-topic b u --apply", "");
+    let running = consumer(&site, "b");
+    // A busy consumer of a directory that is in use would keep its file open by now.
+    for offset in 0..=8 {
+        commit(&running, offset).unwrap();
+    }
+    link(&site, "b", "monday");
+    commit(&running, 10).unwrap();
+    assert_eq!(committed(&site, "monday"), Some(8));
+    site.refuse("truncate b t-0 --at 0 --apply", "another hard link");
+}
+
+#[test]
+fn a_directory_that_is_in_use_opens_with_linked_segments() {
+    let site = consumed_source();
+    site.run("copy s r", "");
+    site.feed("append r t-0 --template=%v", "v\n", 0, "");
+    link(&site, "r", "archived");
+    site.feed("append r t-0 --template=%v", "v\n", 0, "");
+}
+
+/// Ends a process at a change of a directory: that operation and all later ones fail.
+#[derive(Debug)]
+struct Kill {
+    changes_left: AtomicI64,
+}
+
+impl FileWatch for Kill {
+    fn before(&self, operation: FileOperation, _: &Path) -> klog::Result<()> {
+        let is_change = matches!(operation, FileOperation::Rename | FileOperation::Remove);
+        if self.changes_left.fetch_sub(is_change.into(), SeqCst) <= is_change.into() {
+            return Err(klog::Error::new(ErrorKind::KafkaStorage, "killed"));
+        }
+        Ok(())
+    }
+}
+
+/// Updates `b` from `s` up to its change number `last`. Returns whether it was killed.
+fn killed_update(site: &Site, last: i64) -> bool {
+    let kill = Arc::new(Kill {
+        changes_left: AtomicI64::new(last),
+    });
+    let fs: Arc<dyn FileSystem> = Arc::new(WatchedFs::new(Arc::new(RealFs), kill.clone()));
+    let config = ConfigSet::broker().resolve().unwrap();
+    let source = Selection::new(vec![site.path("s")], Vec::new());
+    let done = source.copy(&fs, &[site.path("b")], &config, BackupOptions::default());
+    let is_killed = kill.changes_left.load(SeqCst) <= 0;
+    assert!(is_killed || done.is_ok());
+    is_killed
+}
+
+#[test]
+fn a_killed_update_exposes_no_generation() {
+    for last in 1.. {
+        let site = consumed_source();
+        let advance = || {
+            site.feed("append s t-0 --template=%v", "v\n", 0, "");
+            site.run("cat s t-0 --group g -n 1", "");
+        };
+        site.run("copy s b", "");
+        link(&site, "b", "before");
+        advance();
+        if !killed_update(&site, last) {
+            assert!(last > 5, "{last}");
+            break;
+        }
+        // This one also shares the temporary files that the update has left.
+        link(&site, "b", "after");
+        let generations = || ["before", "after"].map(|name| tree::content(&site.path(name)));
+        let expected = generations();
+        site.refuse("truncate b t-0 --at 0 --apply", "another hard link");
+        advance();
+        site.run("copy s b", "");
+        assert!(generations() == expected, "killed at change {last}");
+        site.run("verify b", "");
+    }
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::limit::{read_stored_limit, store_limit};
+use super::linked::check_not_linked;
 use super::meta::{check_meta_agrees, read_meta};
 use super::siblings::{empty_mount_points, store_siblings};
 use super::{LOCK_FILE, LogDir};
@@ -11,10 +12,10 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::format::incomplete::{self, Incomplete};
 use crate::format::names::{DirKind, RESTORING_DIR, SegmentFile, SegmentFileKind, classify_dir};
-use crate::format::{dir_limit, inventory, journal, marker, meta_properties, siblings, store_file};
+use crate::format::{dir_limit, journal, marker, meta_properties, siblings, store_file};
 use crate::io::{
     DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, Space, SpaceOptions,
-    Spaces, borrowing_reserve, exists, modes, read_parsed, sync_name,
+    Spaces, borrowing_reserve, modes, read_parsed, sync_name,
 };
 use crate::log::FindingKind;
 use crate::manager::context::Context;
@@ -377,41 +378,7 @@ fn check_copy(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
         let text = format!("cannot open {}: {unfinished}", dir.display());
         return Err(Error::new(ErrorKind::CorruptState, text).in_file(dir));
     }
-    if let Some(segment) = find_linked_segment(fs, dir)? {
-        let text = format!(
-            "cannot open the backup {}: {} has another hard link, whose content would change too; restore it into a new directory \
-             with `klog copy`, or open it read-only",
-            dir.display(),
-            segment.display()
-        );
-        return Err(Error::invalid_argument(text).in_file(dir));
-    }
-    Ok(())
-}
-
-/// Returns a segment with several hard links, in a log that no owner has loaded since it was copied.
-fn find_linked_segment(fs: &dyn FileSystem, dir: &Path) -> Result<Option<PathBuf>> {
-    if !exists(fs, &dir.join(inventory::FILE))? {
-        return Ok(None);
-    }
-    for entry in fs.list(dir)? {
-        let log = dir.join(&entry.name);
-        // Loading reports a log that is inaccessible.
-        if !matches!(classify_dir(&entry.name), DirKind::Log(_))
-            || fs.stat(&log.join(inventory::MARKER)).is_err()
-        {
-            continue;
-        }
-        for file in fs.list(&log).unwrap_or_default() {
-            let path = log.join(&file.name);
-            if SegmentFile::parse(&file.name).is_some_and(|file| file.kind == SegmentFileKind::Log)
-                && fs.link_count(&path).is_ok_and(|count| count > 1)
-            {
-                return Ok(Some(path));
-            }
-        }
-    }
-    Ok(None)
+    check_not_linked(fs, dir)
 }
 
 fn unfinished_restore(dir: &Path) -> Error {

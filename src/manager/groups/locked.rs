@@ -16,10 +16,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::commit_identity::CommitIdentity;
 use crate::format::group_file::{self, FILE_BYTES, FIRST_SEQUENCE, MOVE_LOCK, Slot};
-use crate::format::inventory;
 use crate::io::changes::Versions;
 use crate::io::{File, FileIdentity, FileLock, FileSystem, OpenMode, copy_to_file, exists};
 use crate::log::{Log, WriteDurability};
+use crate::manager::dirs::is_in_backup;
 use crate::types::{Offset, TimestampMs, to_usize};
 
 pub(super) struct LockedFile {
@@ -186,10 +186,7 @@ impl LockedFile {
     pub(super) fn keep_open(&self, versions: Versions) {
         if KEPT_OPEN_COUNT.load(Ordering::SeqCst) < KEPT_OPEN_MAX
             && matches!(exists(&*self.fs, &self.dir().join(MOVE_LOCK)), Ok(false))
-            && matches!(
-                exists(&*self.fs, &self.dir().join(inventory::MARKER)),
-                Ok(false)
-            )
+            && !is_in_backup(&*self.fs, self.dir())
             && let Ok(file) = self.open()
         {
             KEPT_OPEN_COUNT.fetch_add(1, Ordering::SeqCst);
