@@ -60,15 +60,12 @@ impl Contents {
     /// Must precede each change of a listed file.
     pub(super) fn void(&mut self) -> Result<()> {
         if !self.is_void {
-            // The renamed file shows that this is still a backup, even if the update is killed while no log has a marker.
-            match self
-                .fs
-                .rename(&self.dir.join(FILE), &self.dir.join(VOID_FILE))
-            {
-                Err(e) if e.is_not_found() => {}
+            // This file shows that the directory is a backup while no log has a marker.
+            let void = self.dir.join(VOID_FILE);
+            match self.fs.rename(&self.dir.join(FILE), &void) {
+                Err(e) if e.is_not_found() => drop(self.fs.open(&void, OpenMode::Create)?),
                 renamed => renamed?,
             }
-            // Even if there was no file: a killed copy may have renamed it without a sync.
             self.fs.sync_dir(&self.dir)?;
             self.is_void = true;
         }

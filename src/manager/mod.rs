@@ -96,9 +96,9 @@ use context::Context;
 use dirs::Dirs;
 pub use dirs::MissingDir;
 pub(crate) use dirs::{
-    ForeignCheckpoint, History, PresentLogs, ReplicaList, accept_missing_logs, check_not_linked,
-    check_restored, check_topic_case, count_files, empty_mount_points, has_moved, link_siblings,
-    missing_logs, read_incomplete, read_stored_limit, recreate_lost_log, remove_tree,
+    ForeignCheckpoint, History, PresentLogs, ReplicaList, accept_missing_logs, check_restored,
+    check_topic_case, count_files, empty_mount_points, has_moved, link_siblings, missing_logs,
+    read_incomplete, read_stored_limit, recreate_lost_log, remove_tree, take_into_use,
 };
 #[doc(hidden)]
 pub use dirs::{check_all_named, check_mounted, lost_logs};

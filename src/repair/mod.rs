@@ -232,8 +232,8 @@ pub fn apply(
             costs,
         ));
     }
-    crate::manager::check_not_linked(&**fs, dir)?;
     ensure_outside(&**fs, dir, quarantine)?;
+    crate::manager::take_into_use(&**fs, dir)?;
     let kept = keep(&**fs, dir, quarantine, &plan)?;
     let root = &absolute(dir)?;
     let guarded = guard::guarded(fs, root, &plan.changes, scratch);

@@ -179,16 +179,17 @@ fn a_repair_changes_no_other_generation() {
 }
 
 #[test]
-fn a_history_that_has_had_an_owner_keeps_its_generations() {
+fn a_history_that_has_had_an_owner_is_a_backup_again_after_an_update() {
     let site = consumed_source();
     site.feed("append s u-0 --create --template=%v", "v\n", 0, "");
     site.run("copy s b --keep forever", "");
     site.run("delete-topic b u --apply", "");
     let running = consumer(&site, "b");
-    // A busy consumer of a directory that is in use would keep its file open by now.
+    // A busy consumer of a directory that is in use keeps its file open.
     for offset in 0..=8 {
         commit(&running, offset).unwrap();
     }
+    site.run("copy s b t", "");
     link(&site, "b", "monday");
     commit(&running, 10).unwrap();
     assert_eq!(committed(&site, "monday"), Some(8));
@@ -198,10 +199,12 @@ fn a_history_that_has_had_an_owner_keeps_its_generations() {
 #[test]
 fn a_directory_that_is_in_use_opens_with_linked_segments() {
     let site = consumed_source();
-    site.run("copy s r", "");
-    site.feed("append r t-0 --template=%v", "v\n", 0, "");
-    link(&site, "r", "archived");
-    site.feed("append r t-0 --template=%v", "v\n", 0, "");
+    site.run("copy s b", "");
+    site.feed("append s t-0 --template=%v", "v\n", 0, "");
+    assert!(killed_update(&site, 4) && site.path("b/klog.inventory.tmp").exists());
+    site.run("recover b", "");
+    link(&site, "b", "archived");
+    site.feed("append b t-0 --template=%v", "v\n", 0, "");
 }
 
 /// Ends a process at a change of a directory: that operation and all later ones fail.
@@ -258,5 +261,32 @@ fn a_killed_update_exposes_no_generation() {
         site.run("copy s b", "");
         assert!(generations() == expected, "killed at change {last}");
         site.run("verify b", "");
+    }
+}
+
+/// The retry leaves `t-0` out of the inventory, and shares nothing of the log that it copies.
+#[test]
+fn a_log_that_no_update_has_finished_is_still_part_of_the_backup() {
+    for has_inventory in [true, false] {
+        let site = consumed_source();
+        site.run("copy s b t", "");
+        link(&site, "b", "monday");
+        if !has_inventory {
+            fs::remove_file(site.path("b/klog.inventory")).unwrap();
+        }
+        site.feed("append s t-0 --template=%v", "v\n", 0, "");
+        for last in 1.. {
+            assert!(killed_update(&site, last));
+            if !site
+                .path("b/t-0/09223372036854775807.txnindex.deleted")
+                .exists()
+            {
+                break;
+            }
+        }
+        site.refuse("truncate b t-0 --at 0 --apply", "another hard link");
+        site.feed("append s u-0 --create --template=%v", "v\n", 0, "");
+        site.run("copy s b u", "");
+        site.refuse("truncate b t-0 --at 0 --apply", "another hard link");
     }
 }

@@ -1,40 +1,40 @@
 //! Protects the generations of a backup that `cp -al` has made, which share their files through hard links.
 //!
-//! A directory that is in use may have hard links too, for example from an archiver. Those must not keep its program from starting.
+//! A directory is a *backup* from the first change by a copy until an owner opens it. In that time it has [`VOID_FILE`], or a log with a
+//! [`MARKER`] (`backup/contents.rs`). Any other directory is in use. Its hard links, for example from an archiver, must not keep its
+//! program from starting.
 
 use std::path::Path;
 
 use crate::error::{Error, Result};
-use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
-use crate::format::{history, inventory};
-use crate::io::FileSystem;
+use crate::format::inventory::{MARKER, VOID_FILE};
+use crate::format::names::{DirKind, classify_dir};
+use crate::io::{EntryKind, FileSystem, remove_file_if_exists};
 
-/// Whether the partition directory `log` belongs to a backup: no owner has loaded it since it was copied, an update is unfinished, or it
-/// is part of a history. Loading reports a log that is inaccessible.
+/// Whether the partition directory `log` shows that it is part of a backup.
 pub(crate) fn is_in_backup(fs: &dyn FileSystem, log: &Path) -> bool {
-    let signs = [
-        log.join(inventory::MARKER),
-        log.with_file_name(inventory::VOID_FILE),
-        log.with_file_name(history::FILE),
-    ];
-    signs.iter().any(|path| fs.stat(path).is_ok())
+    fs.stat(&log.join(MARKER)).is_ok() || fs.stat(&log.with_file_name(VOID_FILE)).is_ok()
 }
 
-/// Fails if `dir` is a backup that shares a segment. An owner or a repair would change that segment in the other generations too.
-pub(crate) fn check_not_linked(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+/// Must precede the changes of an owner or a repair. Fails for a backup that shares a file of a log, because they write in place.
+pub(crate) fn take_into_use(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+    let mut logs = Vec::new();
     for entry in fs.list(dir)? {
-        let log = dir.join(&entry.name);
-        if !matches!(classify_dir(&entry.name), DirKind::Log(_)) || !is_in_backup(fs, &log) {
-            continue;
+        if matches!(classify_dir(&entry.name), DirKind::Log(_)) {
+            logs.push(dir.join(entry.name));
         }
+    }
+    if !logs.iter().any(|log| is_in_backup(fs, log)) {
+        return Ok(());
+    }
+    for log in logs {
+        // Loading reports a log that is inaccessible.
         for file in fs.list(&log).unwrap_or_default() {
             let path = log.join(&file.name);
-            if SegmentFile::parse(&file.name).is_some_and(|file| file.kind == SegmentFileKind::Log)
-                && fs.link_count(&path).is_ok_and(|count| count > 1)
-            {
+            if file.kind == EntryKind::File && fs.link_count(&path).is_ok_and(|count| count > 1) {
                 let text = format!(
-                    "cannot change the backup {}: {} has another hard link, whose content would change too; copy it into a new \
-                     directory with `klog copy` or `cp -a`, or open it read-only",
+                    "cannot change the backup {}: {} has another hard link, whose content could change too; copy the backup into a \
+                     new directory with `klog copy` or `cp -a`, or open it read-only",
                     dir.display(),
                     path.display()
                 );
@@ -42,5 +42,6 @@ pub(crate) fn check_not_linked(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
             }
         }
     }
-    Ok(())
+    // Loading the logs removes their markers.
+    remove_file_if_exists(fs, &dir.join(VOID_FILE)).map(drop)
 }

@@ -62,7 +62,7 @@ pub(crate) use deletions::remove_tree;
 pub(super) use deletions::{Deletions, delete_path};
 pub(crate) use foreign_checkpoint::ForeignCheckpoint;
 pub(crate) use limit::read_stored_limit;
-pub(crate) use linked::{check_not_linked, is_in_backup};
+pub(crate) use linked::{is_in_backup, take_into_use};
 pub use missing::lost_logs;
 pub(crate) use missing::{PresentLogs, accept_missing_logs, missing_logs, recreate_lost_log};
 pub(super) use move_intent::MoveIntent;

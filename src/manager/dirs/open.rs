@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::limit::{read_stored_limit, store_limit};
-use super::linked::check_not_linked;
+use super::linked::take_into_use;
 use super::meta::{check_meta_agrees, read_meta};
 use super::siblings::{empty_mount_points, store_siblings};
 use super::{LOCK_FILE, LogDir};
@@ -114,7 +114,7 @@ pub(in crate::manager) fn open_dirs(
     }
     if options.access == Access::Own && !options.config.broker.rules.leaves_upkeep_to_owner {
         for dir in dirs.iter().filter(|dir| dir.is_online()) {
-            match check_copy(fs, &dir.path) {
+            match check_finished(fs, &dir.path).and_then(|()| take_into_use(fs, &dir.path)) {
                 Err(e) if e.is_io() => dir.fail(e, report),
                 checked => checked?,
             }
@@ -367,9 +367,8 @@ pub(crate) fn check_restored(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     }
 }
 
-/// Fails if `dir` is a copy that must not get an owner. In an unfinished one, the owner would reuse the offsets of the missing records. In
-/// one that shares its segments through hard links, it would change the other generations of the backup.
-fn check_copy(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+/// Fails if `dir` is an unfinished copy, whose owner would reuse the offsets of the missing records.
+fn check_finished(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     let mut unfinished = read_incomplete(fs, dir)?;
     // A lost log fails alone, and `klog pull` owns the store that it restores.
     unfinished.take_lost();
@@ -378,7 +377,7 @@ fn check_copy(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
         let text = format!("cannot open {}: {unfinished}", dir.display());
         return Err(Error::new(ErrorKind::CorruptState, text).in_file(dir));
     }
-    check_not_linked(fs, dir)
+    Ok(())
 }
 
 fn unfinished_restore(dir: &Path) -> Error {
