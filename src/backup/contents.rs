@@ -148,7 +148,12 @@ impl Contents {
                 inventory.items.insert(name.to_owned(), measure(fs, &path)?);
             }
         }
-        replace_file(fs, &self.dir.join(FILE), &inventory.write())
+        replace_file(fs, &self.dir.join(FILE), &inventory.write())?;
+        if has_unlisted {
+            // Nothing else shows a consumer of such a log that it is part of a backup.
+            fs.open(&self.dir.join(VOID_FILE), OpenMode::Create)?;
+        }
+        Ok(())
     }
 }
 

@@ -8,7 +8,7 @@ use crate::error::{Error, ErrorKind, Result};
 
 /// The name of the file.
 pub(crate) const FILE: &str = "klog.inventory";
-/// Its name while a copy changes the directory. Nothing reads it, and the new inventory replaces it as its temporary file.
+/// Exists in a backup while a copy changes it, or a log has no marker. Its content is never read. It is also the inventory's temporary file.
 pub(crate) const VOID_FILE: &str = "klog.inventory.tmp";
 /// An empty file in each log that the inventory of a copy lists. It is named like a deleted index, so every owner deletes it when it
 /// loads the log, including Kafka and earlier releases.

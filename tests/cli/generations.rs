@@ -290,3 +290,21 @@ fn a_log_that_no_update_has_finished_is_still_part_of_the_backup() {
         site.refuse("truncate b t-0 --at 0 --apply", "another hard link");
     }
 }
+
+#[test]
+fn a_busy_consumer_of_an_unlisted_log_changes_no_generation() {
+    let site = consumed_source();
+    site.feed("append s u-0 --create --template=%v", "v\n", 0, "");
+    site.run("copy s b --keep forever", "");
+    site.run("recover b", "");
+    site.run("delete-topic s t --apply", "");
+    site.run("copy s b", "");
+    let running = consumer(&site, "b");
+    for offset in 0..=8 {
+        commit(&running, offset).unwrap();
+    }
+    link(&site, "b", "monday");
+    commit(&running, 10).unwrap();
+    assert_eq!(committed(&site, "monday"), Some(8));
+    site.run("verify monday", "");
+}

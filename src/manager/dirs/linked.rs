@@ -1,19 +1,20 @@
 //! Protects the generations of a backup that `cp -al` has made, which share their files through hard links.
 //!
-//! A directory is a *backup* from the first change by a copy until an owner opens it. In that time it has [`VOID_FILE`], or a log with a
-//! [`MARKER`] (`backup/contents.rs`). Any other directory is in use. Its hard links, for example from an archiver, must not keep its
-//! program from starting.
+//! A directory is a *backup* from the first change by a copy until an owner opens it. In that time it has [`VOID_FILE`], unless each log
+//! has a [`MARKER`] (`backup/contents.rs`). Any other directory is in use. Its hard links, for example from an archiver, must not keep
+//! its program from starting.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::error::{Error, Result};
 use crate::format::inventory::{MARKER, VOID_FILE};
 use crate::format::names::{DirKind, classify_dir};
-use crate::io::{EntryKind, FileSystem, remove_file_if_exists};
+use crate::io::{EntryKind, FileSystem, exists, remove_file_if_exists};
 
-/// Whether the partition directory `log` shows that it is part of a backup.
+/// Whether the partition directory `log` shows that it is part of a backup. An error counts as yes, which is the safe answer.
 pub(crate) fn is_in_backup(fs: &dyn FileSystem, log: &Path) -> bool {
-    fs.stat(&log.join(MARKER)).is_ok() || fs.stat(&log.with_file_name(VOID_FILE)).is_ok()
+    let may_exist = |path: PathBuf| exists(fs, &path).unwrap_or(true);
+    may_exist(log.join(MARKER)) || may_exist(log.with_file_name(VOID_FILE))
 }
 
 /// Must precede the changes of an owner or a repair. Fails for a backup that shares a file of a log, because they write in place.
@@ -34,7 +35,7 @@ pub(crate) fn take_into_use(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
             if file.kind == EntryKind::File && fs.link_count(&path).is_ok_and(|count| count > 1) {
                 let text = format!(
                     "cannot change the backup {}: {} has another hard link, whose content could change too; copy the backup into a \
-                     new directory with `klog copy` or `cp -a`, or open it read-only",
+                     new directory with `klog copy` or `cp -a`, remove the other links, or open it read-only",
                     dir.display(),
                     path.display()
                 );
