@@ -11,10 +11,21 @@ use crate::format::inventory::{MARKER, VOID_FILE};
 use crate::format::names::{DirKind, classify_dir};
 use crate::io::{EntryKind, FileSystem, exists, remove_file_if_exists};
 
-/// Whether the partition directory `log` shows that it is part of a backup. An error counts as yes, which is the safe answer.
-pub(crate) fn is_in_backup(fs: &dyn FileSystem, log: &Path) -> bool {
-    let may_exist = |path: PathBuf| exists(fs, &path).unwrap_or(true);
-    may_exist(log.join(MARKER)) || may_exist(log.with_file_name(VOID_FILE))
+/// Whether the partition directory `log` shows that it is part of a backup.
+pub(crate) fn is_in_backup(fs: &dyn FileSystem, log: &Path) -> Result<bool> {
+    Ok(exists(fs, &log.join(MARKER))? || exists(fs, &log.with_file_name(VOID_FILE))?)
+}
+
+fn is_any_in_backup(fs: &dyn FileSystem, logs: &[PathBuf]) -> Result<bool> {
+    for log in logs {
+        match is_in_backup(fs, log) {
+            Ok(false) => {}
+            // An inaccessible log fails alone when it is loaded.
+            Err(e) if e.os_errno() == Some(libc::EACCES) || fs.list(log).is_err() => {}
+            answer => return answer,
+        }
+    }
+    Ok(false)
 }
 
 /// Must precede the changes of an owner or a repair. Fails for a backup that shares a file of a log, because they write in place.
@@ -25,7 +36,7 @@ pub(crate) fn take_into_use(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
             logs.push(dir.join(entry.name));
         }
     }
-    if !logs.iter().any(|log| is_in_backup(fs, log)) {
+    if !is_any_in_backup(fs, &logs)? {
         return Ok(());
     }
     for log in logs {

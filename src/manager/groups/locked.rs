@@ -186,7 +186,7 @@ impl LockedFile {
     pub(super) fn keep_open(&self, versions: Versions) {
         if KEPT_OPEN_COUNT.load(Ordering::SeqCst) < KEPT_OPEN_MAX
             && matches!(exists(&*self.fs, &self.dir().join(MOVE_LOCK)), Ok(false))
-            && !is_in_backup(&*self.fs, self.dir())
+            && matches!(is_in_backup(&*self.fs, self.dir()), Ok(false))
             && let Ok(file) = self.open()
         {
             KEPT_OPEN_COUNT.fetch_add(1, Ordering::SeqCst);
