@@ -97,7 +97,10 @@ func TestASharedWriteDeletesNoMoreUnderASmallLimitThanSingleAppends(t *testing.T
 	for round := range 10 {
 		finish := queueAppends(t, log, 100, func(int) error { return errorOf(log.Append(records, onlySynced)) })
 		expectError(t, errors.Join(finish()...), nil)
-		kept := len(valuesByOffset(t, log))
+		// The background thread may be deleting records, and would overtake a reader that counts them.
+		info := must[klog.LogInfo](t)(log.Info())
+		expectEqual(t, info.LogEndOffset, int64(100*(round+1)))
+		kept := int(info.LogEndOffset - info.LogStartOffset)
 		expectTrue(t, kept >= min(100*(round+1), 170), kept)
 	}
 }

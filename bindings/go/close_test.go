@@ -110,7 +110,8 @@ func TestForgottenHandlesAreClosedAndCounted(t *testing.T) {
 	}
 	reach(t, func() bool {
 		runtime.GC()
-		return handles() == before
+		// A handle is counted just after it is closed.
+		return handles() == before && klog.Leaked()-leaked >= 40
 	})
 	if now := handles(); now != before || klog.Leaked()-leaked != 40 {
 		t.Errorf("%d handles, before %d; leaked %d", now, before, klog.Leaked()-leaked)

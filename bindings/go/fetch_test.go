@@ -245,7 +245,8 @@ func TestForgottenFetchesAreCounted(t *testing.T) {
 	lent := must[*klog.Fetch](t)(log.Fetch(ctx, 0, nil)).Bytes()
 	reach(t, func() bool {
 		runtime.GC()
-		return klog.Leaked()-leaked >= 6
+		// A fetch is closed just after it is counted.
+		return klog.Leaked()-leaked >= 6 && pinned(t, manager) <= uint64(len(raw))
 	})
 	if now := pinned(t, manager); now != uint64(len(raw)) {
 		t.Error(now, "bytes are held")

@@ -18,7 +18,9 @@ func appendInTransaction(t *testing.T, log *klog.Log) {
 }
 
 func TestProducerReturnsTheStateAndTheOpenTransaction(t *testing.T) {
-	log := appendValues(t, created(t, nil), "a", "b", "c", "d")
+	// The clock stands still, so that the marker's timestamp is also the time of its append.
+	manager := opened(t, &klog.Options{Clock: time.UnixMilli(t0 + 5)})
+	log := appendValues(t, logOf(t, manager, nil), "a", "b", "c", "d")
 	appendInTransaction(t, log)
 	expected := klog.ProducerState{
 		Epoch: 3, LastSequence: 1, LastOffset: 5, LastTimestamp: time.UnixMilli(t0), CoordinatorEpoch: -1, TxnFirstOffset: 4,
