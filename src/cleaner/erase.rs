@@ -80,12 +80,13 @@ impl<'a> Eraser<'a> {
             self.log.flush()?;
         }
         for segment in affected {
-            let rewritten = self.rewrite(&segment, truncations, before_removal);
+            let old = self.log.old_segments(vec![segment]);
+            let rewritten = self.rewrite(&old[0], truncations, before_removal);
             // This precedes the error check, because a failed rewrite may have replaced the segment.
             self.log.published().note_erasure();
             rewritten?;
             // Release and delete each old segment before rewriting the next, so that only one extra copy takes disk space.
-            drop(segment);
+            drop(old);
             // At the largest possible time, every delayed deletion is due.
             self.log.remove_due(TimestampMs(i64::MAX))?;
         }

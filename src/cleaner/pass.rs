@@ -237,9 +237,8 @@ impl<'a> Pass<'a> {
         drop(sources);
         self.segments = Arc::default();
         for group in groups {
-            let bytes = group.iter().map(|segment| segment.size_bytes()).sum();
             let log = self.log;
-            log.rewriting(bytes, || self.clean_group(&group, &mut copy))?;
+            log.rewriting(group, |group| self.clean_group(group, &mut copy))?;
         }
         Ok(end)
     }

@@ -27,15 +27,18 @@ pub(crate) fn split(log: &Log, base: Offset, position: u64) -> Result<()> {
     }
     log.sync_closed_segments()?;
     let (segments, truncations) = log.segments_and_truncations();
-    match segments.from_floor(base) {
+    let (old, limit) = match segments.from_floor(base) {
         // A segment with a successor is closed.
-        [segment, next, ..] if segment.base_offset() == base => log
-            .rewriting(segment.size_bytes(), || {
-                rewrite(log, segment, next.base_offset(), position, truncations)
-            }),
+        [segment, next, ..] if segment.base_offset() == base => {
+            (vec![Arc::clone(segment)], next.base_offset())
+        }
         // No closed segment starts at `base`, for example because it was deleted meanwhile. There is nothing to split.
-        _ => Ok(()),
-    }
+        _ => return Ok(()),
+    };
+    drop(segments);
+    log.rewriting(old, |old| {
+        rewrite(log, &old[0], limit, position, truncations)
+    })
 }
 
 /// Copies `segment`, whose offsets are below `limit`, into its parts, and replaces it with them. Fails if the log's truncation counter is

@@ -85,9 +85,9 @@ pub(crate) use real::file_size_limit;
 pub use sim::SimFs;
 pub use space::Volume;
 pub(crate) use space::{
-    Borrower, Borrowing, Bound, Budget, Demand, Hold, Promise, RESERVE_FILE, RESERVE_INODE_PREFIX,
-    Rank, Request, Space, SpaceFs, SpaceOptions, Spaces, Usage, Waiters, borrowing_reserve,
-    check_limit, is_borrowing, is_essential, with_essential,
+    Borrower, Borrowing, Bound, Budget, Demand, Hold, KeptCounted, Promise, RESERVE_FILE,
+    RESERVE_INODE_PREFIX, Rank, Request, Space, SpaceFs, SpaceOptions, Spaces, Usage, Waiters,
+    borrowing_reserve, check_limit, is_borrowing, is_essential, with_essential,
 };
 pub(crate) use standard_error::{print_if_ready, without_controls};
 pub use stream::read_stream;

@@ -82,10 +82,9 @@ impl Truncations {
     /// first. Returns whether any record was removed.
     fn remove_tail(&self, log: &Arc<Log>, target: Offset, partial: PartialBatch) -> Result<bool> {
         let _paused = self.cleaning.hold(log.partition())?;
-        let segments = log.segments();
+        let last_kept_base = log.segments().floor(target).map(|s| s.base_offset());
         // The last remaining segment receives new records, so the cleaner must treat all of it as dirty.
-        let last_kept_base = segments.floor(target).map_or(target, |s| s.base_offset());
-        self.lower_cleaner_offset(log, last_kept_base)?;
+        self.lower_cleaner_offset(log, last_kept_base.unwrap_or(target))?;
         // Once the recovery point is lowered, a recovery ignores the snapshots above it.
         log.restore_first_snapshot()?;
         // The bound for the checkpointed offsets in the ordinary case. The remaining batches end below `target` if it is inside one.
@@ -93,7 +92,7 @@ impl Truncations {
             end: target,
             batches_end: log.end_after_truncation(target)?,
         };
-        if segments.floor(target).is_none() {
+        if last_kept_base.is_none() {
             // `target` is below all segments, so the log restarts there, empty.
             limit = Limit::RestartAt(target);
             self.empty_if_start_above(log, target)?;

@@ -28,7 +28,9 @@ use crate::format::batch::Batch;
 use crate::format::decoder::RecordDecoder;
 use crate::io::{Budget, Rank, Request, Space, Waiters, is_borrowing};
 use crate::log::Log;
+use crate::log::remove::OldSegments;
 use crate::log::writer::{Incoming, Slack, merges_when_compacted, request_for, roll_bytes_in};
+use crate::segment::Segment;
 use crate::types::Offset;
 
 /// A change for which the manager is asked to free space.
@@ -209,9 +211,29 @@ impl Log {
         self.local.shared().spaces().waiters()
     }
 
-    /// Runs `rewrite`, the compaction or split of segments with a total size of `bytes`, under the directory's space accounting.
-    pub(crate) fn rewriting<T>(&self, bytes: u64, rewrite: impl FnOnce() -> T) -> T {
-        self.local.health().space().rewriting(bytes, rewrite)
+    /// Must precede the replacement of `segments`.
+    pub(crate) fn old_segments(&self, segments: Vec<Arc<Segment>>) -> OldSegments {
+        self.remover.old_segments(segments)
+    }
+
+    /// Runs `rewrite`, the compaction or split of `segments`, under the directory's space accounting. The caller holds no other reference
+    /// to them, so their space is free when the rewrite ends.
+    pub(crate) fn rewriting<T>(
+        &self,
+        segments: Vec<Arc<Segment>>,
+        rewrite: impl FnOnce(&[Arc<Segment>]) -> T,
+    ) -> T {
+        let bytes = segments.iter().map(|segment| segment.size_bytes()).sum();
+        let run = || rewrite(&self.old_segments(segments));
+        self.local.health().space().rewriting(bytes, run)
+    }
+
+    /// The bytes that count against the directory's size limit, for a simulation to compare with its disk.
+    #[cfg(feature = "sim")]
+    #[doc(hidden)]
+    #[must_use]
+    pub fn counted_dir_bytes(&self) -> Option<u64> {
+        self.local.health().space().used()
     }
 
     /// How many bytes of superseded commits a log of `__consumer_offsets` may hold without using up the headroom for commits.

@@ -96,18 +96,20 @@ impl Remover {
     /// Removes the `count` oldest segments with one sync. Appends continue meanwhile.
     fn remove_oldest(&self, flush: &FlushGuard<'_>, count: usize, removal: Removal) -> Result<()> {
         let list = self.published.segments();
-        let (oldest, kept) = list.as_slice().split_at(count);
-        for segment in oldest {
+        let oldest = self.old_segments(list.as_slice()[..count].to_vec());
+        let first_kept = list.as_slice()[count].base_offset();
+        drop(list);
+        for segment in &*oldest {
             // Readers that still use the segment must be able to continue without its file names.
             segment.detach()?;
             self.remove_records(segment, removal)?;
         }
         flush.sync_dir()?;
         // Records that power loss restores need their transaction index and their producer snapshot, so those files go only now.
-        for segment in oldest {
+        for segment in &*oldest {
             self.remove_other_files(segment, removal)?;
         }
-        self.published.remove_segments_below(kept[0].base_offset());
+        self.published.remove_segments_below(first_kept);
         Ok(())
     }
 

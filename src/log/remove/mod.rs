@@ -11,6 +11,7 @@
 mod delete;
 mod full_disk;
 mod manifest;
+mod old_segments;
 mod replace;
 mod resume;
 mod retention;
@@ -34,6 +35,7 @@ use crate::types::{Offset, TimestampMs};
 
 pub use delete::Deleted;
 pub(crate) use delete::Removal;
+pub(crate) use old_segments::OldSegments;
 pub use replace::TruncationCount;
 pub(crate) use verdict::Holder;
 pub use verdict::RetentionVerdict;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::resume::Unfinished;
-use super::{FlushGuard, Remover, WriterGuard};
+use super::{FlushGuard, OldSegments, Remover, WriterGuard};
 use crate::error::{Error, Result};
 use crate::log::segments::SegmentList;
 use crate::segment::Segment;
@@ -28,7 +28,7 @@ enum Step {
     /// Delete segments, and then truncate the active segment or create a new one.
     Files {
         /// The segments to delete, in offset order.
-        deleted: Vec<Arc<Segment>>,
+        deleted: OldSegments,
         /// How many aborted transactions the active segment keeps. `None` if no segment remains.
         aborted: Option<usize>,
     },
@@ -105,16 +105,17 @@ impl Remover {
         // `kept` is removed from the manifest too, because it becomes shorter than the size that is stored there.
         let _unlisted = self.unlist_for_truncation(&|base| base >= kept.base_offset(), end)?;
         let list = segments.without_above(kept.base_offset());
-        let above = &segments.as_slice()[list.len()..];
+        let above = self.old_segments(segments.as_slice()[list.len()..].to_vec());
         let start = self.published.start_offset().min(end);
         let high_watermark = writer.high_watermark().min(end);
         writer.begin_truncation(list, start, high_watermark, end, first_removed, || {
             kept.apply_truncation(plan, self.local.clock().now())
                 .map(Some)
         })?;
+        drop(segments);
         let rest = Truncation {
             next: Step::Files {
-                deleted: above.to_vec(),
+                deleted: above,
                 aborted: Some(aborted),
             },
             first_removed,
@@ -154,7 +155,7 @@ impl Remover {
     /// one exists.
     fn restart(&self, writer: &mut WriterGuard<'_>, target: Offset, start: Offset) -> Result<()> {
         let _unlisted = self.unlist_for_truncation(&|_| true, Offset::ZERO)?;
-        let all = self.published.segments();
+        let all = self.published.segments().as_slice().to_vec();
         // All readable records are removed, so the first removed offset is the old log start offset.
         let first_removed = self.published.start_offset();
         let no_segments = SegmentList::new([]);
@@ -172,7 +173,7 @@ impl Remover {
         )?;
         let rest = Truncation {
             next: Step::Files {
-                deleted: all.as_slice().to_vec(),
+                deleted: self.old_segments(all),
                 aborted: None,
             },
             first_removed,

@@ -290,7 +290,8 @@ impl Queues {
         };
         let end = next.base_offset();
         // The chosen segment, and the small ones before it that are merged with it.
-        let run = &all[at - count_merged(&all[..at], chosen, end)..=at];
+        let run = all[at - count_merged(&all[..at], chosen, end)..=at].to_vec();
+        drop(segments);
         let offsets = run[0].base_offset()..end;
         let needed = needed::durably_by_all(&self.groups, log)?;
         // Write `klog.journal.used`. It tells a backup to take the queue and the committed offsets from one instant.
@@ -313,7 +314,7 @@ impl Queues {
             })
         };
         let bytes = run.iter().map(|segment| segment.size_bytes()).sum();
-        let written = log.rewriting(bytes, || {
+        let written = log.rewriting(run, |run| {
             QueueCleaner::new(log, &needed).rewrite(run, end, truncations, confirm)
         })?;
         log.remove_due(TimestampMs(i64::MAX))?;

@@ -10,6 +10,7 @@ mod leaks;
 mod lookups;
 mod model;
 mod producers;
+mod removed_files;
 mod rules;
 mod same_name;
 mod size_limit;

@@ -34,8 +34,10 @@ fn is_segment_name(name: &OsStr) -> bool {
 /// The bytes that one file or directory counts for.
 #[derive(Debug)]
 pub(super) struct Entry {
-    /// [`REMOVED`] once it has no name.
+    /// [`REMOVED`] once it no longer counts.
     bytes: AtomicU64,
+    /// One for its name, and one for each [`Ledger::keep`]. It counts until none is left.
+    references: AtomicU64,
     is_dir: bool,
     /// Whether it has records: a `.log` file, or one that replaces it or is being deleted.
     is_segment: bool,
@@ -577,6 +579,7 @@ impl Ledger {
         let bytes = self.blocks_of(len);
         let entry = Arc::new(Entry {
             bytes: AtomicU64::new(bytes),
+            references: AtomicU64::new(1),
             is_dir,
             is_segment: !is_dir && path.file_name().is_some_and(is_segment_name),
         });
@@ -591,6 +594,9 @@ impl Ledger {
     }
 
     fn discard(&self, state: &mut State, entry: &Entry) {
+        if entry.references.fetch_sub(1, SeqCst) > 1 {
+            return;
+        }
         let bytes = entry.bytes.swap(REMOVED, SeqCst);
         state.allowances -= self.allowance(entry);
         self.taken.fetch_sub(self.allowance(entry), SeqCst);
@@ -675,6 +681,20 @@ impl Ledger {
         for (_, entry) in take_tree(&mut state.entries, path) {
             self.discard(&mut state, &entry);
         }
+    }
+
+    /// Lets a file count until [`Self::stop_keeping`], even if it is removed before that.
+    pub(super) fn keep(&self, path: &Path) -> Option<Arc<Entry>> {
+        let state = self.state.lock();
+        let entry = state.entries.get(path.as_os_str())?;
+        entry.references.fetch_add(1, SeqCst);
+        Some(Arc::clone(entry))
+    }
+
+    /// Returns whether that has freed the file's bytes.
+    pub(super) fn stop_keeping(&self, entry: &Entry) -> bool {
+        self.discard(&mut self.state.lock(), entry);
+        entry.bytes.load(SeqCst) == REMOVED
     }
 
     /// Follows a rename. With `is_exchange`, what was at `to` moves to `from`; otherwise it is gone.

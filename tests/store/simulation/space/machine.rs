@@ -51,7 +51,8 @@ impl Machine {
             bytes: if is_disk { bytes } else { LARGE_DISK_BYTES },
             block_bytes: 4096,
         });
-        if is_disk {
+        // Under a limit, `after_call` checks that this capacity has refused no write.
+        if is_disk || bound == Bound::Limit {
             sim.fs.set_capacity(bytes);
         }
         let mut machine = Self {
@@ -127,13 +128,18 @@ impl Machine {
         self.left_by_neighbour.filter(|_| keeps_filling)
     }
 
-    /// The files never exceed the store's limit.
+    /// The files never exceed the store's limit, nor do they during a call, with the removed ones that are still open.
     fn after_call(&self) {
         if self.bound == Bound::Limit {
             let bytes = self.sim.fs.disk_usage(Path::new("/"), 1);
             assert!(
                 bytes <= self.bytes,
                 "the files exceed the limit: {bytes} bytes"
+            );
+            assert_eq!(
+                self.sim.fs.refused_writes(),
+                0,
+                "a write was beyond the limit"
             );
         } else if self.contested_bytes().is_some() {
             self.sim.fs.set_capacity(self.used_bytes());
