@@ -40,7 +40,6 @@ var notCalled = map[string]string{
 	"klog_store_read_key":               "records cross packed: klog_store_read_key_packed",
 	"klog_txn_read_key":                 "records cross packed: klog_txn_read_key_packed",
 	"klog_store_wait_for_key":           "records cross packed: klog_store_wait_for_key_packed",
-	"klog_store_fd":                     "one goroutine per store waits in klog_store_events",
 }
 
 // Constants of the header that this package does not use, each with the reason.

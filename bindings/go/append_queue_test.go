@@ -99,7 +99,8 @@ func TestASharedWriteDeletesNoMoreUnderASmallLimitThanSingleAppends(t *testing.T
 		expectError(t, errors.Join(finish()...), nil)
 		// The background thread may be deleting records, and would overtake a reader that counts them.
 		info := must[klog.LogInfo](t)(log.Info())
-		expectEqual(t, info.LogEndOffset, int64(100*(round+1)))
+		// queueAppends adds a record of its own.
+		expectEqual(t, info.LogEndOffset, int64(101*(round+1)))
 		kept := int(info.LogEndOffset - info.LogStartOffset)
 		expectTrue(t, kept >= min(100*(round+1), 170), kept)
 	}

@@ -62,10 +62,16 @@ func OpenStore(ctx context.Context, dir string, opts *StoreOptions) (*Store, err
 		return nil, err
 	}
 	s := &Store{c: c, dir: dir}
+	var failed error
 	outsideBubble(func() {
-		s.events, s.reads, s.lines = startStoreEvents(c, dir), newGate(), newKeyLines()
+		s.events, failed = startStoreEvents(c, dir)
+		s.reads, s.lines = newGate(), newKeyLines()
 		s.changes, s.fileScans, s.subscribes = newGate(), newGate(), newGate()
 	})
+	if failed != nil {
+		C.klog_store_close(c, nil)
+		return nil, failed
+	}
 	return s, nil
 }
 
@@ -79,8 +85,7 @@ func (s *Store) Close() (failed error) {
 			}
 		}
 		// The close would discard the warnings that are still queued.
-		for s.events.dispatch(0) == nil {
-		}
+		_ = s.events.dispatchAll()
 		err := cError()
 		failed = newError(C.klog_store_close(s.c, &err), &err)
 		s.events.join()

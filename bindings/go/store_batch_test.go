@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"runtime"
 	"testing"
 
 	klog "klog/bindings/go"
@@ -63,6 +64,9 @@ func TestReceiveManyWaitsOnlyForTheFirstRecord(t *testing.T) {
 
 // Such a job does not fit the buffer of the call that acknowledges the previous one, and reaches a worker that is already waiting.
 func TestLargeJobsThatSendTheNextOneNeverStall(t *testing.T) {
+	// Two collections drop the pooled buffers that earlier tests have enlarged.
+	runtime.GC()
+	runtime.GC()
 	queue := topicOf(t, storeAt(t, t.TempDir(), nil), "t", klog.KindQueue)
 	value := make([]byte, 300<<10)
 	working, stop := context.WithCancel(within(t))

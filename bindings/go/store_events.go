@@ -4,8 +4,10 @@ package klog
 import "C"
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"os"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -36,7 +38,16 @@ type storeEvents struct {
 }
 
 // startStoreEvents must run outside any bubble.
-func startStoreEvents(c C.klog_store, dir string) *storeEvents {
+func startStoreEvents(c C.klog_store, dir string) (*storeEvents, error) {
+	var fd C.int32_t
+	failure := cError()
+	if status := C.klog_store_fd(c, &fd, &failure); status != C.KLOG_OK {
+		return nil, newError(status, &failure)
+	}
+	ready, err := pollable(fd, "klog store events")
+	if err != nil {
+		return nil, err
+	}
 	e := &storeEvents{
 		c: c, logWarnings: !warningsOff.Load(), done: make(chan struct{}), signals: map[string]chan struct{}{},
 		receives: make(chan struct{}, maxReceives), writes: make(chan struct{}, maxWrites), keyWaits: make(chan struct{}, maxKeyWaits),
@@ -50,11 +61,34 @@ func startStoreEvents(c C.klog_store, dir string) *storeEvents {
 	}()
 	go func() {
 		defer close(e.done)
-		for e.ended == nil {
-			e.ended = e.dispatch(-1)
-		}
+		defer ready.Close()
+		e.ended = e.run(ready)
 	}()
-	return e
+	return e, nil
+}
+
+// run dispatches events until the store is closed. It must wait in Go's poller, and not in the library. In Go 1.26 a garbage
+// collection can miss a goroutine that is just entering C. All others then stay stopped until its call returns, or a timer is due.
+func (e *storeEvents) run(ready *os.File) error {
+	raw, err := ready.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var ended error
+	err = raw.Read(func(uintptr) bool {
+		ended = e.dispatchAll()
+		return !errors.Is(ended, ErrTimedOut)
+	})
+	return cmp.Or(err, ended)
+}
+
+// dispatchAll returns ErrTimedOut once no event is left.
+func (e *storeEvents) dispatchAll() error {
+	for {
+		if err := e.dispatch(); err != nil {
+			return err
+		}
+	}
 }
 
 // join waits, after the store is closed, until the remaining warnings are logged.
@@ -64,9 +98,9 @@ func (e *storeEvents) join() {
 	<-e.logged
 }
 
-func (e *storeEvents) dispatch(timeoutMS C.int64_t) error {
+func (e *storeEvents) dispatch() error {
 	events, err := text(func(buf *C.char, size C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
-		return C.klog_store_events(e.c, &C.klog_call{timeout_ms: timeoutMS}, buf, size, needed, err)
+		return C.klog_store_events(e.c, &C.klog_call{timeout_ms: 0}, buf, size, needed, err)
 	})
 	for _, line := range lines(events) {
 		switch event := storeLine(fields(line)); event[0] {

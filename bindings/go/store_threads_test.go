@@ -1,9 +1,11 @@
 package klog_test
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"os/exec"
+	"runtime"
 	"runtime/pprof"
 	"strconv"
 	"sync"
@@ -92,4 +94,22 @@ func TestABurstOfCallsTakesABoundedNumberOfThreads(t *testing.T) {
 			t.Errorf("%s: more than %d threads", burst.name, burst.limit)
 		}
 	}
+}
+
+// A goroutine that waits in the library for other goroutines can stop the whole program: see storeEvents.run.
+func TestAnIdleStoreWaitsInThePoller(t *testing.T) {
+	asOwnerAndClient(t, func(t *testing.T, store *klog.Store) {
+		queue := topicOf(t, store, "t", klog.KindQueue)
+		from := subscribed(t, queue, "g", nil)
+		stacks := make([]byte, 4<<20)
+		for range 3 {
+			woken := started(func() error { return errorOf(from.Receive(within(t))) })
+			awaitParked(t, 1)
+			reach(t, func() bool {
+				return !bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("_Cfunc_klog_store_events"))
+			})
+			must[klog.Position](t)(queue.Send(ctx, nil, []byte("v")))
+			expectError(t, <-woken, nil)
+		}
+	})
 }
