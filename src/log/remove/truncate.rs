@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::resume::Unfinished;
-use super::{FlushGuard, OldSegments, Remover, WriterGuard};
+use super::{FlushGuard, Remover, WriterGuard};
 use crate::error::{Error, Result};
 use crate::log::segments::SegmentList;
 use crate::segment::Segment;
@@ -28,7 +28,7 @@ enum Step {
     /// Delete segments, and then truncate the active segment or create a new one.
     Files {
         /// The segments to delete, in offset order.
-        deleted: OldSegments,
+        deleted: Vec<Arc<Segment>>,
         /// How many aborted transactions the active segment keeps. `None` if no segment remains.
         aborted: Option<usize>,
     },
@@ -96,6 +96,7 @@ impl Remover {
         // `kept` is the segment that holds `target`. It becomes the active segment.
         let Some(kept) = segments.floor(target) else {
             // `target` is below the first segment, so no segment remains.
+            drop(segments);
             return self.restart(&mut writer, end, end).map(|()| true);
         };
         // Plan first: that reads the segment, so an unreadable segment fails the call before anything has changed.
@@ -115,7 +116,7 @@ impl Remover {
         drop(segments);
         let rest = Truncation {
             next: Step::Files {
-                deleted: above,
+                deleted: above.to_vec(),
                 aborted: Some(aborted),
             },
             first_removed,
@@ -156,6 +157,7 @@ impl Remover {
     fn restart(&self, writer: &mut WriterGuard<'_>, target: Offset, start: Offset) -> Result<()> {
         let _unlisted = self.unlist_for_truncation(&|_| true, Offset::ZERO)?;
         let all = self.published.segments().as_slice().to_vec();
+        let all = self.old_segments(all);
         // All readable records are removed, so the first removed offset is the old log start offset.
         let first_removed = self.published.start_offset();
         let no_segments = SegmentList::new([]);
@@ -173,7 +175,7 @@ impl Remover {
         )?;
         let rest = Truncation {
             next: Step::Files {
-                deleted: self.old_segments(all),
+                deleted: all.to_vec(),
                 aborted: None,
             },
             first_removed,

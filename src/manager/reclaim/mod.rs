@@ -217,7 +217,10 @@ impl Reclaim {
             let rewrite = call
                 .dir()
                 .and_then(|dir| self.cleaning.rewrite_in(dir.path()));
-            state.is_rewriting = rewrite.is_some();
+            // The files that another thread is removing inflate the gap too, until it has closed them.
+            let is_removing = |dir: &LogDir| dir.health().space().counts_removed_files();
+            state.is_rewriting =
+                rewrite.is_some() || state.has_busy_log() && call.dir().is_some_and(is_removing);
             let plan = match usage {
                 Some(usage) => {
                     if let Some(dir) = call.dir()

@@ -17,7 +17,7 @@ pub(super) struct State {
     pub(super) logs: Vec<LogState>,
     /// Whether there may be the copy of an interrupted move.
     pub(super) has_future: bool,
-    /// Whether another thread uses the headroom.
+    /// Whether another thread uses the headroom, or has removed files that still count.
     pub(super) is_rewriting: bool,
     /// The length of a store's journal, which can shrink.
     pub(super) journal_bytes: u64,

@@ -1,16 +1,18 @@
 //! A removed segment takes space until it is closed, so it counts against `klog.dir.max.bytes` until then.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant};
 
 use klog::unstable::io::{FileOperation, FileWatch, WatchedFs};
 use klog::{
-    CleanOptions, ConfigSet, Log, Manager, ManagerOptions, MissingDir, Offset, Pass, SimFs, TimestampMs,
+    CleanOptions, ConfigSet, Log, Manager, ManagerOptions, MissingDir, Offset, Pass, SimFs,
+    TimestampMs,
 };
 
-use super::Machine;
-use crate::support::engine::{offsets, t0};
+use super::{Machine, eventually};
+use crate::support::engine::{log, offsets, t0};
 use crate::support::random::Random;
 
 const VALUE_BYTES: usize = 40_000;
@@ -38,7 +40,26 @@ impl FileWatch for Meter {
     }
 }
 
-/// Runs `removal` three times, each after up to 4 MB of appends with random keys, under a limit of 16 MB.
+/// Opens a manager with a limit of 16 MB.
+fn open(machine: &Machine, watch: Arc<dyn FileWatch>, properties: &str) -> Manager {
+    let mut set = ConfigSet::broker();
+    let properties = format!("klog.dir.max.bytes=16000000 {properties}").replace(' ', "\n");
+    assert_eq!(set.load_properties(properties.as_bytes()).unwrap(), []);
+    Manager::open(ManagerOptions {
+        fs: Arc::new(WatchedFs::new(Arc::new(machine.disk.clone()), watch)),
+        clock: machine.clock.clone(),
+        missing_dir: MissingDir::Create,
+        ..ManagerOptions::new(vec!["/a".into()], Arc::new(set.resolve().unwrap()))
+    })
+    .unwrap()
+}
+
+fn delete_all(manager: &Manager, log: &Arc<Log>) {
+    manager.delete_records(log, log.end_offset()).unwrap();
+    manager.retain(log, Pass::Apply).unwrap();
+}
+
+/// Runs `removal` three times, each after up to 4 MB of appends with random keys.
 fn check(properties: &str, removal: impl Fn(&Machine, &Manager, &Arc<Log>)) {
     let mut random = Random::from_env("removed_files");
     let machine = Machine::new();
@@ -47,19 +68,7 @@ fn check(properties: &str, removal: impl Fn(&Machine, &Manager, &Arc<Log>)) {
         log: OnceLock::new(),
         most_uncounted_bytes: AtomicU64::new(0),
     });
-    let mut set = ConfigSet::broker();
-    let properties = format!("klog.dir.max.bytes=16000000 {properties}").replace(' ', "\n");
-    assert_eq!(set.load_properties(properties.as_bytes()).unwrap(), []);
-    let manager = Manager::open(ManagerOptions {
-        fs: Arc::new(WatchedFs::new(
-            Arc::new(machine.disk.clone()),
-            meter.clone(),
-        )),
-        clock: machine.clock.clone(),
-        missing_dir: MissingDir::Create,
-        ..ManagerOptions::new(vec!["/a".into()], Arc::new(set.resolve().unwrap()))
-    })
-    .unwrap();
+    let manager = open(&machine, meter.clone(), properties);
     let log = t0(&manager);
     meter.log.set(Arc::downgrade(&log)).unwrap();
     for _ in 0..3 {
@@ -84,10 +93,7 @@ fn check(properties: &str, removal: impl Fn(&Machine, &Manager, &Arc<Log>)) {
 
 #[test]
 fn deleted_segments_count_until_they_are_closed() {
-    check("", |_, manager, log| {
-        manager.delete_records(log, log.end_offset()).unwrap();
-        manager.retain(log, Pass::Apply).unwrap();
-    });
+    check("", |_, manager, log| delete_all(manager, log));
 }
 
 #[test]
@@ -122,4 +128,75 @@ fn truncated_segments_count_until_they_are_closed() {
     check("", |_, manager, log| {
         manager.truncate_to(log, Offset(1)).unwrap();
     });
+}
+
+#[test]
+fn the_segments_of_a_log_that_restarts_count_until_they_are_closed() {
+    check("", |_, manager, log| {
+        let start = log.start_offset() + 30;
+        manager.delete_records(log, start).unwrap();
+        manager.retain(log, Pass::Apply).unwrap();
+        manager.truncate_to(log, Offset(1)).unwrap();
+    });
+}
+
+/// Holds up the first sync of a directory after the removal of a segment of `t-0`.
+#[derive(Debug, Default)]
+struct SlowRemoval {
+    has_removed: AtomicBool,
+    has_paused: AtomicBool,
+}
+
+impl FileWatch for SlowRemoval {
+    fn before(&self, operation: FileOperation, path: &Path) -> klog::Result<()> {
+        if !path.starts_with("/a/t-0") {
+            return Ok(());
+        }
+        if operation == FileOperation::Remove && path.extension() == Some("log".as_ref()) {
+            self.has_removed.store(true, SeqCst);
+        } else if operation == FileOperation::SyncDir
+            && self.has_removed.load(SeqCst)
+            && !self.has_paused.swap(true, SeqCst)
+        {
+            std::thread::sleep(Duration::from_millis(300));
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn a_full_ring_waits_for_the_space_that_another_thread_is_freeing() {
+    let (machine, watch) = (Machine::new(), Arc::new(SlowRemoval::default()));
+    let manager = open(&machine, watch.clone(), "topic.ring.klog.on.full=delete");
+    let (old, ring) = (t0(&manager), log(&manager, "ring-0"));
+    (0..250).for_each(|_| machine.add(&old, "k", VALUE_BYTES));
+    (0..70).for_each(|_| machine.add(&ring, "k", VALUE_BYTES));
+    watch.has_removed.store(false, SeqCst);
+    watch.has_paused.store(false, SeqCst);
+    std::thread::scope(|threads| {
+        threads.spawn(|| delete_all(&manager, &old));
+        eventually(|| watch.has_paused.load(SeqCst));
+        (0..150).for_each(|_| machine.add(&ring, "k", VALUE_BYTES));
+    });
+    assert_eq!(ring.start_offset(), Offset(0));
+}
+
+#[test]
+fn a_removal_waits_for_a_running_read_but_not_for_ever() {
+    let machine = Machine::new();
+    let manager = open(
+        &machine,
+        Arc::new(SlowRemoval {
+            has_paused: true.into(),
+            ..SlowRemoval::default()
+        }),
+        "",
+    );
+    let log = t0(&manager);
+    (0..100).for_each(|_| machine.add(&log, "k", VALUE_BYTES));
+    // A read has this list while it runs.
+    let (_segments, began) = (log.segments(), Instant::now());
+    delete_all(&manager, &log);
+    assert!(began.elapsed() >= Duration::from_millis(250));
+    assert!(log.counted_dir_bytes().unwrap() < 1_000_000);
 }

@@ -36,8 +36,10 @@ fn is_segment_name(name: &OsStr) -> bool {
 pub(super) struct Entry {
     /// [`REMOVED`] once it no longer counts.
     bytes: AtomicU64,
-    /// One for its name, and one for each [`Ledger::keep`]. It counts until none is left.
-    references: AtomicU64,
+    /// How many callers of [`Ledger::keep`] let it count without a name.
+    keepers: AtomicU64,
+    /// Whether it has lost its name, and counts only for them.
+    is_only_kept: AtomicBool,
     is_dir: bool,
     /// Whether it has records: a `.log` file, or one that replaces it or is being deleted.
     is_segment: bool,
@@ -50,6 +52,10 @@ impl Entry {
     #[inline]
     pub(super) fn covers(&self, len: u64) -> bool {
         len <= self.bytes.load(SeqCst)
+    }
+
+    pub(super) fn is_only_kept(&self) -> bool {
+        self.is_only_kept.load(SeqCst)
     }
 }
 
@@ -94,7 +100,9 @@ pub(super) struct Ledger {
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct State {
     entries: Entries,
-    /// The sum of the entries, and the fixed part.
+    /// How many further entries count although their files are removed.
+    only_kept: u64,
+    /// The sum of all entries, and the fixed part.
     used: u64,
     /// The part of that in segments, and its largest value since [`Ledger::take_peak`].
     record_bytes: u64,
@@ -579,7 +587,8 @@ impl Ledger {
         let bytes = self.blocks_of(len);
         let entry = Arc::new(Entry {
             bytes: AtomicU64::new(bytes),
-            references: AtomicU64::new(1),
+            keepers: AtomicU64::new(0),
+            is_only_kept: AtomicBool::new(false),
             is_dir,
             is_segment: !is_dir && path.file_name().is_some_and(is_segment_name),
         });
@@ -594,7 +603,9 @@ impl Ledger {
     }
 
     fn discard(&self, state: &mut State, entry: &Entry) {
-        if entry.references.fetch_sub(1, SeqCst) > 1 {
+        if entry.keepers.load(SeqCst) > 0 {
+            entry.is_only_kept.store(true, SeqCst);
+            state.only_kept += 1;
             return;
         }
         let bytes = entry.bytes.swap(REMOVED, SeqCst);
@@ -687,14 +698,23 @@ impl Ledger {
     pub(super) fn keep(&self, path: &Path) -> Option<Arc<Entry>> {
         let state = self.state.lock();
         let entry = state.entries.get(path.as_os_str())?;
-        entry.references.fetch_add(1, SeqCst);
+        entry.keepers.fetch_add(1, SeqCst);
         Some(Arc::clone(entry))
     }
 
     /// Returns whether that has freed the file's bytes.
     pub(super) fn stop_keeping(&self, entry: &Entry) -> bool {
-        self.discard(&mut self.state.lock(), entry);
-        entry.bytes.load(SeqCst) == REMOVED
+        let mut state = self.state.lock();
+        let frees = entry.keepers.fetch_sub(1, SeqCst) == 1 && entry.is_only_kept();
+        if frees {
+            state.only_kept -= 1;
+            self.discard(&mut state, entry);
+        }
+        frees
+    }
+
+    pub(super) fn counts_removed_files(&self) -> bool {
+        self.state.lock().only_kept > 0
     }
 
     /// Follows a rename. With `is_exchange`, what was at `to` moves to `from`; otherwise it is gone.
