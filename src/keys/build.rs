@@ -130,6 +130,8 @@ impl Builder<'_> {
         entries.sort_unstable_by(|a, b| sort_key(a).cmp(sort_key(b)));
         let offsets = base..boundary.offset;
         let proof = proof::of(log, &segments, &offsets)?;
+        // The list keeps segments open that are removed meanwhile.
+        drop(segments);
         let entries: Vec<_> = entries
             .iter()
             .map(|entry| (sort_key(entry), entry.locator))
@@ -215,6 +217,8 @@ impl Builder<'_> {
         } else {
             proof::of(log, &segments, &offsets)?
         };
+        // The list keeps segments open that are removed meanwhile.
+        drop(segments);
         let has_foreign_keys = runs
             .iter()
             .any(|run| run.footer.partitioned_by != self.lane.count);

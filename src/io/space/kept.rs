@@ -16,32 +16,18 @@ pub(crate) struct KeptCounted {
 
 impl KeptCounted {
     /// Ignores a file that does not exist, or whose directory is not counted.
-    pub(crate) fn new(spaces: &Arc<Spaces>, files: &[PathBuf]) -> Self {
+    pub(crate) fn new(spaces: &Arc<Spaces>, files: impl Iterator<Item = PathBuf>) -> Self {
         let mut entries = Vec::new();
         for path in files {
-            if let Some(space) = spaces.holding(path)
+            if let Some(space) = spaces.holding(&path)
                 && let Some(ledger) = space.ledger.get()
-                && let Some(entry) = ledger.keep(path)
+                && let Some(entry) = ledger.keep(&path)
             {
                 entries.push((Arc::clone(ledger), entry));
             }
         }
         let spaces = Arc::clone(spaces);
         Self { spaces, entries }
-    }
-
-    /// Whether one of the files is removed, and still counts against a limit.
-    pub(crate) fn has_removed_under_limit(&self) -> bool {
-        let mut entries = self.entries.iter();
-        entries.any(|(ledger, entry)| ledger.budget().is_some() && entry.is_only_kept())
-    }
-}
-
-impl Space {
-    /// Whether a running operation has removed files, and is about to free their space.
-    pub(crate) fn counts_removed_files(&self) -> bool {
-        let ledger = self.ledger.get();
-        ledger.is_some_and(|ledger| ledger.counts_removed_files())
     }
 }
 
@@ -54,5 +40,13 @@ impl Drop for KeptCounted {
         if has_freed {
             self.spaces.waiters().wake();
         }
+    }
+}
+
+impl Space {
+    /// Whether a running operation has removed files, and is about to free their space.
+    pub(crate) fn counts_removed_files(&self) -> bool {
+        let ledger = self.ledger.get();
+        ledger.is_some_and(|ledger| ledger.counts_removed_files())
     }
 }

@@ -27,7 +27,7 @@ pub(super) struct Truncation {
 enum Step {
     /// Delete segments, and then truncate the active segment or create a new one.
     Files {
-        /// The segments to delete, in offset order.
+        /// The segments that are still to be deleted, in offset order.
         deleted: Vec<Arc<Segment>>,
         /// How many aborted transactions the active segment keeps. `None` if no segment remains.
         aborted: Option<usize>,
@@ -197,7 +197,7 @@ impl Remover {
 
     /// Runs the steps from `rest.next` on, and advances it after each one, so that a retry starts at the step that has failed.
     fn run_steps(&self, writer: &mut WriterGuard<'_>, rest: &mut Truncation) -> Result<()> {
-        if let Step::Files { deleted, aborted } = &rest.next {
+        if let Step::Files { deleted, aborted } = &mut rest.next {
             self.retire_from_last(writer, deleted)?;
             match aborted {
                 Some(count) => writer.truncate_active(*count)?,
@@ -213,16 +213,18 @@ impl Remover {
         writer.record_gap(rest.first_removed)
     }
 
-    /// Renames the files of these segments to `.deleted`, starting with the last one.
+    /// Renames the files of these segments to `.deleted`, starting with the last one. Each is dropped once that is durable, because a
+    /// failed truncation must not keep removed files open.
     fn retire_from_last(
         &self,
         writer: &mut WriterGuard<'_>,
-        segments: &[Arc<Segment>],
+        segments: &mut Vec<Arc<Segment>>,
     ) -> Result<()> {
-        for segment in segments.iter().rev() {
+        while let Some(segment) = segments.last() {
             self.retire_segment(writer, segment)?;
             // Each deletion must be durable before the next one, or power loss could leave a gap.
             self.local.sync_dir()?;
+            segments.pop();
         }
         Ok(())
     }

@@ -192,20 +192,23 @@ impl Reclaim {
         if !has_changed && !needs_another_pass {
             memory.note_settled(log, cleanable_end, started_at)?;
         }
+        drop(segments);
         self.remove_emptied(log)
     }
 
     /// Deletes the first segment if compaction has left only an empty batch in it, and the log's rules allow that.
     fn remove_emptied(&self, log: &Log) -> Result<()> {
         let config = log.config();
+        let end = match log.segments().as_slice() {
+            [first, next, ..] if first.size_bytes() <= HEADER_BYTES as u64 => next.base_offset(),
+            _ => return Ok(()),
+        };
         // With a maximum age, readers would count the offsets of that segment as missed.
         if config.rules.deletes_emptied_segment
             && !config.cleanup_policy.delete
-            && let [first, next, ..] = log.segments().as_slice()
-            && first.size_bytes() <= HEADER_BYTES as u64
             && let Some(_work) = self.cleaning.begin_if_free(log.partition())
         {
-            remove_below(log, next.base_offset())?;
+            remove_below(log, end)?;
         }
         Ok(())
     }

@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use klog::unstable::io::sim::{Fault, OpKind};
 use klog::unstable::io::{FileOperation, FileWatch, WatchedFs};
 use klog::{
     CleanOptions, ConfigSet, Log, Manager, ManagerOptions, MissingDir, Offset, Pass, SimFs,
@@ -140,6 +141,26 @@ fn the_segments_of_a_log_that_restarts_count_until_they_are_closed() {
     });
 }
 
+#[test]
+fn a_failed_truncation_keeps_no_removed_segment_open() {
+    let machine = Machine::new();
+    let manager = machine.open("klog.dir.max.bytes=16000000");
+    let log = t0(&manager);
+    (0..150).for_each(|_| machine.add(&log, "k", VALUE_BYTES));
+    let second = log.segments().as_slice()[1].base_offset().0;
+    let name = format!("{second:020}.log");
+    let fault = Fault::once(OpKind::Rename, &name, libc::ENOSPC);
+    machine.disk.inject(fault);
+    manager.truncate_to(&log, Offset(1)).unwrap_err();
+    log.remove_retired(TimestampMs(i64::MAX)).unwrap();
+    let used = machine.disk.bytes_used_below(&log.dir());
+    let counted = log.counted_dir_bytes().unwrap();
+    assert!(
+        used <= counted && counted < 3_000_000,
+        "{counted} of {used} bytes"
+    );
+}
+
 /// Holds up the first sync of a directory after the removal of a segment of `t-0`.
 #[derive(Debug, Default)]
 struct SlowRemoval {
@@ -182,21 +203,13 @@ fn a_full_ring_waits_for_the_space_that_another_thread_is_freeing() {
 }
 
 #[test]
-fn a_removal_waits_for_a_running_read_but_not_for_ever() {
+fn a_running_read_holds_up_no_removal() {
     let machine = Machine::new();
-    let manager = open(
-        &machine,
-        Arc::new(SlowRemoval {
-            has_paused: true.into(),
-            ..SlowRemoval::default()
-        }),
-        "",
-    );
+    let manager = machine.open("klog.dir.max.bytes=16000000");
     let log = t0(&manager);
     (0..100).for_each(|_| machine.add(&log, "k", VALUE_BYTES));
     // A read has this list while it runs.
-    let (_segments, began) = (log.segments(), Instant::now());
+    let _segments = log.segments();
     delete_all(&manager, &log);
-    assert!(began.elapsed() >= Duration::from_millis(250));
     assert!(log.counted_dir_bytes().unwrap() < 1_000_000);
 }

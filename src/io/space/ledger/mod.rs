@@ -53,10 +53,6 @@ impl Entry {
     pub(super) fn covers(&self, len: u64) -> bool {
         len <= self.bytes.load(SeqCst)
     }
-
-    pub(super) fn is_only_kept(&self) -> bool {
-        self.is_only_kept.load(SeqCst)
-    }
 }
 
 type Entries = BTreeMap<OsString, Arc<Entry>>;
@@ -705,7 +701,7 @@ impl Ledger {
     /// Returns whether that has freed the file's bytes.
     pub(super) fn stop_keeping(&self, entry: &Entry) -> bool {
         let mut state = self.state.lock();
-        let frees = entry.keepers.fetch_sub(1, SeqCst) == 1 && entry.is_only_kept();
+        let frees = entry.keepers.fetch_sub(1, SeqCst) == 1 && entry.is_only_kept.load(SeqCst);
         if frees {
             state.only_kept -= 1;
             self.discard(&mut state, entry);
