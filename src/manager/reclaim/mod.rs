@@ -306,10 +306,12 @@ impl Reclaim {
     /// The state of one log for the planner. A log that this call must leave alone is shown as paused.
     fn survey(&self, log: &Arc<Log>, call: &mut Call<'_>, memory: &mut Memory) -> LogState {
         let partition = log.partition();
+        let has_failed = call.failures.contains_key(partition);
+        // This waits for the append lock, so it comes first. The survey's list would keep segments open that are removed meanwhile.
+        let slack = (!has_failed && !call.counts_only_records()).then(|| log.slack());
         let mut survey = Survey::new(log, self.cleaning.availability(partition));
-        if !call.failures.contains_key(partition)
-            && let Err(error) = self.inspect(log, &mut survey, call, memory)
-        {
+        survey.state.slack = slack.unwrap_or_default();
+        if !has_failed && let Err(error) = self.inspect(log, &mut survey, call, memory) {
             self.note_failure(log, error, call);
         }
         let mut state = survey.state;
@@ -361,9 +363,6 @@ impl Reclaim {
         let broker = &self.topics.config().broker;
         let partition = log.partition();
         let counts_only_records = call.counts_only_records();
-        if !counts_only_records {
-            survey.state.slack = log.slack();
-        }
         if let Some(why) = config.forbids_deletion() {
             survey.state.keeper = Keeper::Failure(why.to_string());
             return Ok(());

@@ -81,7 +81,7 @@ fn check(properties: &str, removal: impl Fn(&Machine, &Manager, &Arc<Log>)) {
         removal(&machine, &manager, &log);
         let left = offsets(&log, log.start_offset().0).len();
         assert!(
-            (left as i64) < log.end_offset().max(end).0,
+            i64::try_from(left).unwrap() < log.end_offset().max(end).0,
             "nothing was removed"
         );
     }
