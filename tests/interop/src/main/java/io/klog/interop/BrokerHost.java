@@ -160,6 +160,8 @@ public final class BrokerHost {
             Map.entry("transaction.state.log.replication.factor", "1"),
             Map.entry("transaction.state.log.min.isr", "1"),
             Map.entry("group.initial.rebalance.delay.ms", "0"),
+            // Tests fail at any error in the broker's log, and on a busy machine a slow controller event would be one.
+            Map.entry("controller.performance.always.log.threshold.ms", "3600000"),
             // As the fixtures' brokers: small files, a cleaner that does not wait, nothing that grows old by itself. What a
             // topic is not to keep goes soon.
             Map.entry("log.initial.task.delay.ms", "300"),
