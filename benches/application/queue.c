@@ -198,7 +198,10 @@ static void delivery(void) {
 static void idle(void) {
     queue q = create_queue("");
     for (int n = 0; n < IDLE_LOGS; n++) {
-        produce(create_log(q.owner, "jobs", n), n);
+        klog_log log = create_log(q.owner, "jobs", n);
+        produce(log, n);
+        /* The owner shares this process, so its background sync would count as the consumer's CPU time. */
+        OK(klog_flush(log, -1, 0, &err));
     }
     klog_manager consumer = open_consumer(&q);
     klog_wait_options options = KLOG_INIT(klog_wait_options);
