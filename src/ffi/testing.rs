@@ -16,6 +16,7 @@ use super::handles::{self, Access};
 use super::types::{klog_log, klog_status};
 use crate::error::{Error, Result};
 use crate::io::sync::{Condvar, Mutex};
+use crate::io::thread::ThreadId;
 use crate::io::{FileOperation, FileSystem, FileWatch, WatchedFs};
 
 /// What is to happen to operations on files.
@@ -42,7 +43,8 @@ struct Rules {
     of_files: Vec<Rule>,
     /// Operations that wait.
     held: u32,
-    panic_in: Option<String>,
+    /// Only this thread's call panics, because other tests run in the same process.
+    panic_in: Option<(String, ThreadId)>,
 }
 
 #[derive(Debug, Default)]
@@ -113,9 +115,9 @@ pub(super) fn watched(base: Arc<dyn FileSystem>) -> Arc<dyn FileSystem> {
     Arc::new(WatchedFs::new(base, Arc::clone(script()) as _))
 }
 
-/// The next call of the exported function `name` panics.
+/// This thread's next call of the exported function `name` panics.
 pub fn panic_in(name: &str) {
-    script().rules.lock().panic_in = Some(name.to_owned());
+    script().rules.lock().panic_in = Some((name.to_owned(), ThreadId::current()));
     script().has_panic.store(true, Ordering::SeqCst);
 }
 
@@ -125,7 +127,10 @@ pub(super) fn panic_if_told(name: &str) {
         return;
     }
     let mut rules = script().rules.lock();
-    if rules.panic_in.as_deref() == Some(name) {
+    if let Some((function, caller)) = &rules.panic_in
+        && function == name
+        && *caller == ThreadId::current()
+    {
         rules.panic_in = None;
         script().has_panic.store(false, Ordering::SeqCst);
         drop(rules);
@@ -208,7 +213,7 @@ pub extern "C" fn klog_testing_clear() {
     });
 }
 
-/// The next call of this function panics inside.
+/// This thread's next call of this function panics inside.
 #[unsafe(no_mangle)]
 #[must_use]
 pub unsafe extern "C" fn klog_testing_panic(function: *const c_char) -> klog_status {

@@ -701,6 +701,16 @@ fn call_keys_by_name(name: &str, e: *mut klog_error) -> klog_status {
 }
 
 #[test]
+fn a_call_on_another_thread_does_not_take_the_panic() {
+    let _alone = ONE_AT_A_TIME.lock().unwrap();
+    let flush_nothing = || unsafe { klog_flush_all(klog_manager { id: 0 }, 0, null_mut()) };
+    panic_in("klog_flush_all");
+    let on_other_thread = std::thread::spawn(flush_nothing).join().unwrap();
+    assert_ne!(on_other_thread, KLOG_ERR_PANIC);
+    assert_eq!(flush_nothing(), KLOG_ERR_PANIC);
+}
+
+#[test]
 fn hc44_a_a_poisoned_manager_takes_no_changes_and_leaves_no_clean_marker() {
     let _alone = ONE_AT_A_TIME.lock().unwrap();
     let root = tempfile::tempdir().unwrap();

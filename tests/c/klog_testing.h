@@ -22,7 +22,7 @@ klog_status klog_testing_hold(const char *operation, const char *part);
 void klog_testing_await_held(uint32_t count);
 /* Ends all that was told. */
 void klog_testing_clear(void);
-/* The next call of this function panics inside. */
+/* This thread's next call of this function panics inside. */
 klog_status klog_testing_panic(const char *function);
 /* Guard, handle, answer, and nothing else. */
 klog_status klog_testing_empty_call(klog_log log);
